@@ -56,9 +56,7 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     }
     let mut replicas = Vec::new();
     for (id, socket) in (1..).zip(sockets) {
-        let udp = Udp {
-            socket: socket.into(),
-        };
+        let udp = Udp { socket: socket.into() };
         let replica = Replica::builder(id)
             .members(members.clone())
             .disk(MemoryDisk::new())

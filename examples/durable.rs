@@ -25,10 +25,7 @@ impl Counter {
     fn open(dir: &Path) -> io::Result<Self> {
         // A killed process may not have synced the directory.
         sync_dir(dir)?;
-        let mut counter = Self {
-            dir: dir.to_owned(),
-            ..Self::default()
-        };
+        let mut counter = Self { dir: dir.to_owned(), ..Self::default() };
         match fs::read(dir.join("counter")) {
             Ok(file) => {
                 let corrupt =

@@ -32,9 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     first.propose(1).wait()?;
 
     let change = MemberChange::new().replace(1, 4, "127.0.0.1:7114");
-    second
-        .change_members(change.no_wait_for_promotion())
-        .wait()?;
+    second.change_members(change.no_wait_for_promotion()).wait()?;
 
     let fourth = Replica::builder(4)
         .join(["127.0.0.1:7112", "127.0.0.1:7113"])
@@ -43,9 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .start(Counter::default)?;
 
     // Replica 1 is removed, and stops, once replica 4 has caught up.
-    first
-        .status_when(|status| status.stopped.is_some())
-        .wait()?;
+    first.status_when(|status| status.stopped.is_some()).wait()?;
     println!("total on replica 4: {}", fourth.propose(1).wait()?);
     Ok(())
 }

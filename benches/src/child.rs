@@ -112,13 +112,9 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
         let words: Vec<&str> = line.split(' ').collect();
         let response = match words[..] {
             ["status"] => status(&replica.status()),
-            ["run", operation, clients, millis] => run(
-                &replica,
-                &syncs,
-                operation,
-                parse_number(clients),
-                parse_number(millis),
-            ),
+            ["run", operation, clients, millis] => {
+                run(&replica, &syncs, operation, parse_number(clients), parse_number(millis))
+            }
             ["snapshot"] => json!(transfer_snapshot().as_micros() as u64),
             ["write-once"] => write_once(&replica),
             ["cpu"] => cpu_micros(),
@@ -163,9 +159,8 @@ fn run(
     let started_at = Instant::now();
     let until = started_at + Duration::from_millis(millis);
     let mut micros: Vec<f64> = thread::scope(|scope| {
-        let clients: Vec<_> = (0..clients)
-            .map(|_| scope.spawn(|| repeat_until(replica, operation, until)))
-            .collect();
+        let clients: Vec<_> =
+            (0..clients).map(|_| scope.spawn(|| repeat_until(replica, operation, until))).collect();
         clients
             .into_iter()
             .flat_map(|client| client.join().expect("client should not panic"))

@@ -82,10 +82,7 @@ impl Cluster {
         let committed = self.members[leader].status().committed;
         let writers = self.writers().count();
         self.wait_for("all members to catch up", |statuses| {
-            statuses[..writers]
-                .iter()
-                .all(|status| status.applied >= committed)
-                .then_some(())
+            statuses[..writers].iter().all(|status| status.applied >= committed).then_some(())
         });
     }
 
@@ -108,9 +105,7 @@ impl Cluster {
 
     /// Returns the total CPU time of the members that accept writes, including their clients.
     pub fn cpu_time(&mut self) -> Duration {
-        let micros = self
-            .writers()
-            .map(|id| integer(&self.member(id).send_request("cpu")));
+        let micros = self.writers().map(|id| integer(&self.member(id).send_request("cpu")));
         Duration::from_micros(micros.sum())
     }
 
@@ -145,11 +140,7 @@ impl Cluster {
             .expect("failed to spawn a replica");
         let input = process.stdin.take().expect("stdio should be piped");
         let output = BufReader::new(process.stdout.take().expect("stdio should be piped"));
-        Member {
-            process,
-            input,
-            output,
-        }
+        Member { process, input, output }
     }
 
     fn wait_for<T>(&mut self, what: &str, condition: impl Fn(&[MemberStatus]) -> Option<T>) -> T {
@@ -159,10 +150,7 @@ impl Cluster {
             if let Some(found) = condition(&statuses) {
                 return found;
             }
-            assert!(
-                started_at.elapsed() < TIMEOUT,
-                "timed out waiting for {what}: {statuses:?}"
-            );
+            assert!(started_at.elapsed() < TIMEOUT, "timed out waiting for {what}: {statuses:?}");
             thread::sleep(Duration::from_millis(20));
         }
     }
@@ -255,9 +243,7 @@ impl Member {
 
     fn receive(&mut self) -> Value {
         let mut line = String::new();
-        self.output
-            .read_line(&mut line)
-            .expect("failed to read from the member");
+        self.output.read_line(&mut line).expect("failed to read from the member");
         serde_json::from_str(&line).expect("member should reply with JSON")
     }
 }
@@ -271,11 +257,8 @@ fn free_addresses() -> String {
     let sockets: Vec<TcpListener> = (0..REPLICAS)
         .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port should be free"))
         .collect();
-    let addresses = sockets.iter().map(|socket| {
-        socket
-            .local_addr()
-            .expect("socket should be bound")
-            .to_string()
-    });
+    let addresses = sockets
+        .iter()
+        .map(|socket| socket.local_addr().expect("socket should be bound").to_string());
     addresses.collect::<Vec<_>>().join(",")
 }

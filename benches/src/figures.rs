@@ -21,22 +21,14 @@ impl Spread {
     pub fn of(rounds: &[f64]) -> Self {
         let mut sorted = rounds.to_vec();
         sorted.sort_by(f64::total_cmp);
-        Self {
-            median: middle(&sorted),
-            low: sorted[0],
-            high: sorted[sorted.len() - 1],
-        }
+        Self { median: middle(&sorted), low: sorted[0], high: sorted[sorted.len() - 1] }
     }
 
     /// Summarizes the ratios of paired rounds. Each round is compared only with the round that ran
     /// immediately before or after it, because the speed of a shared host varies from minute to
     /// minute.
     pub fn of_ratios(numerators: &[f64], denominators: &[f64]) -> Self {
-        let ratios: Vec<f64> = numerators
-            .iter()
-            .zip(denominators)
-            .map(|(a, b)| a / b)
-            .collect();
+        let ratios: Vec<f64> = numerators.iter().zip(denominators).map(|(a, b)| a / b).collect();
         Self::of(&ratios)
     }
 }

@@ -10,9 +10,7 @@ pub struct Options {
 impl Options {
     /// Returns the options of this process.
     pub fn from_command_line() -> Self {
-        Self {
-            words: std::env::args().skip(1).collect(),
-        }
+        Self { words: std::env::args().skip(1).collect() }
     }
 
     /// Returns whether `name` is given.

@@ -44,11 +44,7 @@ impl Report {
     pub fn new(benchmark: &str, options: &Options) -> Self {
         let mut figures = Map::new();
         figures.insert("benchmark".into(), benchmark.into());
-        Self {
-            json: options.has("--json"),
-            figures,
-            missed: 0,
-        }
+        Self { json: options.has("--json"), figures, missed: 0 }
     }
 
     /// Prints a line, unless the report is JSON.
@@ -72,9 +68,7 @@ impl Report {
         self.missed += u32::from(!met);
         let verdict = if met { "met" } else { "MISSED" };
         let bound = bound.text();
-        self.print(&format!(
-            "{name:<44} {spread} {unit}, bar {bound}: {verdict}"
-        ));
+        self.print(&format!("{name:<44} {spread} {unit}, bar {bound}: {verdict}"));
         let Spread { median, low, high } = spread;
         let value = json!({
             "unit": unit, "median": median, "low": low, "high": high, "bar": bound, "met": met
@@ -87,10 +81,6 @@ impl Report {
         if self.json {
             println!("{}", Value::Object(self.figures));
         }
-        if self.missed == 0 {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        }
+        if self.missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }

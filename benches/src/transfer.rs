@@ -21,27 +21,19 @@ pub(crate) fn transfer_snapshot() -> Duration {
         Replica::builder(id)
             .members([(1, "1"), (2, "2")])
             .disk(MemoryDisk::new())
-            .cluster(Delayed {
-                link: Arc::new(hub.link(id)),
-                queue: None,
-            })
+            .cluster(Delayed { link: Arc::new(hub.link(id)), queue: None })
             .import()
             .observer(move |event| {
                 if let Event::SendingSnapshot(..) | Event::SnapshotReceived(..) = event {
                     let is_end = matches!(event, Event::SnapshotReceived(..));
-                    sender
-                        .send((Instant::now(), is_end))
-                        .expect("benchmark should be running");
+                    sender.send((Instant::now(), is_end)).expect("benchmark should be running");
                 }
             })
             .start(move || Blob("x".repeat(bytes)))
             .expect("replica should start")
     });
     let (start, _) = times.recv().expect("transfer should start");
-    let (end, _) = times
-        .iter()
-        .find(|(_, is_end)| *is_end)
-        .expect("transfer should end");
+    let (end, _) = times.iter().find(|(_, is_end)| *is_end).expect("transfer should end");
     for replica in replicas {
         replica.stop().wait().expect("replica should stop");
     }
@@ -65,9 +57,7 @@ struct Delayed<C> {
 
 impl<C: Cluster> Cluster for Delayed<C> {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        Arc::get_mut(&mut self.link)
-            .expect("link should not be shared yet")
-            .start(inbox)?;
+        Arc::get_mut(&mut self.link).expect("link should not be shared yet").start(inbox)?;
         let (queue, messages) = mpsc::channel();
         self.queue = Some(queue);
         let link = self.link.clone();
@@ -82,9 +72,7 @@ impl<C: Cluster> Cluster for Delayed<C> {
 
     fn send(&self, address: &str, message: Box<Message>) {
         let queue = self.queue.as_ref().expect("link should have started");
-        queue
-            .send((Instant::now(), address.into(), message))
-            .expect("thread should be running");
+        queue.send((Instant::now(), address.into(), message)).expect("thread should be running");
     }
 
     fn max_message_bytes(&self) -> usize {

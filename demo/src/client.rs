@@ -42,13 +42,11 @@ impl Client {
     }
 
     pub async fn store(&self, id: u64) -> io::Result<Store> {
-        self.send(Request::get(self.url(id, "store")), Body::empty())
-            .await
+        self.send(Request::get(self.url(id, "store")), Body::empty()).await
     }
 
     pub async fn status(&self, id: u64) -> io::Result<Summary> {
-        self.send(Request::get(self.url(id, "status")), Body::empty())
-            .await
+        self.send(Request::get(self.url(id, "status")), Body::empty()).await
     }
 
     pub async fn remove(&self, id: u64, member: u64) -> io::Result<()> {

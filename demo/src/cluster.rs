@@ -41,12 +41,7 @@ struct State {
 
 impl Cluster {
     pub fn new(dir: &Path, ports: Ports) -> Self {
-        Self {
-            client: Client::new(ports),
-            ports,
-            dir: dir.into(),
-            state: Mutex::default(),
-        }
+        Self { client: Client::new(ports), ports, dir: dir.into(), state: Mutex::default() }
     }
 
     /// Starts a replica unless it is running. One that is not an initial member joins the cluster.
@@ -98,10 +93,7 @@ impl Cluster {
             format!("Replica {id} was killed (SIGKILL)."),
             format!("副本 {id} 已被杀死（SIGKILL）。"),
         );
-        self.state()
-            .replicas
-            .entry(id)
-            .and_modify(|process| *process = None);
+        self.state().replicas.entry(id).and_modify(|process| *process = None);
     }
 
     /// Deletes everything that a killed replica has stored.
@@ -121,23 +113,13 @@ impl Cluster {
     }
 
     pub fn set_paused(&self, id: u64, is_paused: bool) -> io::Result<()> {
-        let condition = if is_paused {
-            Condition::Paused
-        } else {
-            Condition::Runs
-        };
+        let condition = if is_paused { Condition::Paused } else { Condition::Runs };
         self.set_condition(id, condition, |process| process.set_paused(is_paused))
     }
 
     pub fn set_partitioned(&self, id: u64, is_partitioned: bool) -> io::Result<()> {
-        let condition = if is_partitioned {
-            Condition::CutOff
-        } else {
-            Condition::Runs
-        };
-        self.set_condition(id, condition, |_| {
-            self.set_partition_file(id, is_partitioned)
-        })
+        let condition = if is_partitioned { Condition::CutOff } else { Condition::Runs };
+        self.set_condition(id, condition, |_| self.set_partition_file(id, is_partitioned))
     }
 
     fn set_partition_file(&self, id: u64, should_exist: bool) -> io::Result<()> {
@@ -192,10 +174,7 @@ impl Cluster {
     /// Returns an error if a process has exited although it was not killed.
     pub fn check(&self) -> Result<(), DemoError> {
         for (&id, process) in &mut self.state().replicas {
-            if let Some(status) = process
-                .as_mut()
-                .and_then(|(process, _)| process.exit_status())
-            {
+            if let Some(status) = process.as_mut().and_then(|(process, _)| process.exit_status()) {
                 return Err(DemoError::Exited { id, status });
             }
         }

@@ -38,16 +38,11 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
     let healthy = || cluster.next_healthy();
     let (en, zh) = match action {
         Action::Get { key } => {
-            return Ok(Outcome::Value(
-                cluster.client.lookup(healthy()?, &key).await?,
-            ));
+            return Ok(Outcome::Value(cluster.client.lookup(healthy()?, &key).await?));
         }
         Action::Put { key, value } => {
             let index = cluster.client.put(healthy()?, &key, &value).await?;
-            (
-                format!("OK, log index {index}."),
-                format!("成功，日志索引 {index}。"),
-            )
+            (format!("OK, log index {index}."), format!("成功，日志索引 {index}。"))
         }
         _ if !cluster.has_controls() => {
             return Err("the tour is still running; skip it with `cargo run -- --no-tour`".into());
@@ -55,10 +50,7 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
         Action::Kill { replica } => {
             let id = find(cluster, &replica)?;
             cluster.kill(id);
-            (
-                format!("Replica {id} was killed."),
-                format!("副本 {id} 已被杀死。"),
-            )
+            (format!("Replica {id} was killed."), format!("副本 {id} 已被杀死。"))
         }
         Action::Start { replica } => {
             let id = find_in(cluster, &replica, Condition::Down)?;
@@ -68,24 +60,12 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
         Action::Pause { replica } => {
             let id = find_in(cluster, &replica, Condition::Runs)?;
             cluster.set_paused(id, true)?;
-            announce(
-                cluster,
-                id,
-                true,
-                "was paused (SIGSTOP)",
-                "已暂停（SIGSTOP）",
-            )
+            announce(cluster, id, true, "was paused (SIGSTOP)", "已暂停（SIGSTOP）")
         }
         Action::Resume { replica } => {
             let id = find_in(cluster, &replica, Condition::Paused)?;
             cluster.set_paused(id, false)?;
-            announce(
-                cluster,
-                id,
-                false,
-                "was resumed (SIGCONT)",
-                "继续运行（SIGCONT）",
-            )
+            announce(cluster, id, false, "was resumed (SIGCONT)", "继续运行（SIGCONT）")
         }
         Action::CutOff { replica } => {
             let id = find_in(cluster, &replica, Condition::Runs)?;
@@ -113,13 +93,7 @@ fn add(cluster: &Cluster) -> ActionResult<(String, String)> {
     let id = cluster.reserve_id().ok_or_else(too_many)?;
     cluster.start(id)?;
     let en = "is joining with an empty disk, and becomes a voter once it has caught up";
-    Ok(announce(
-        cluster,
-        id,
-        false,
-        en,
-        "以空磁盘加入，追上日志后获得投票权",
-    ))
+    Ok(announce(cluster, id, false, en, "以空磁盘加入，追上日志后获得投票权"))
 }
 
 /// Adds a sentence about a replica to the timeline, and returns it.
@@ -140,7 +114,7 @@ fn find_in(cluster: &Cluster, name: &str, expected: Condition) -> ActionResult<u
     let id = find(cluster, name)?;
     if cluster.condition(id) != expected {
         return Err(
-            format!("the action does not apply to the current state of replica {id}").into(),
+            format!("the action does not apply to the current state of replica {id}").into()
         );
     }
     Ok(id)

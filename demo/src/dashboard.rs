@@ -24,9 +24,11 @@ pub async fn serve(listener: TcpListener, cluster: &Arc<Cluster>) -> Result<(), 
         .route("/do", post(act))
         .route("/keys/{key}", get(lookup).post(put))
         .with_state(Arc::clone(cluster));
-    let dashboard = Dashboard::new()
-        .custom_peers(Replicas(Arc::clone(cluster)))
-        .demo(routes, cluster.ports.dashboard_url(), REPLICAS_MAX);
+    let dashboard = Dashboard::new().custom_peers(Replicas(Arc::clone(cluster))).demo(
+        routes,
+        cluster.ports.dashboard_url(),
+        REPLICAS_MAX,
+    );
     let served = axum::serve(listener, dashboard.router(None)).await;
     served.map_err(DemoError::system("serve the dashboard"))
 }
@@ -35,11 +37,7 @@ struct Replicas(Arc<Cluster>);
 
 impl Peers for Replicas {
     fn urls(&self) -> Vec<String> {
-        self.0
-            .ids()
-            .into_iter()
-            .map(|id| self.0.client.url(id, "dashboard"))
-            .collect()
+        self.0.ids().into_iter().map(|id| self.0.client.url(id, "dashboard")).collect()
     }
 
     /// Adds the reason why a replica does not respond, which only the parent process has.

@@ -11,10 +11,7 @@ pub enum DemoError {
     #[error("invalid arguments\n\n{0}")]
     Usage(&'static str),
     #[error("cannot {action}: {source}")]
-    System {
-        action: &'static str,
-        source: io::Error,
-    },
+    System { action: &'static str, source: io::Error },
     #[error("no range of loopback ports is free")]
     NoPorts,
     #[error("replica {id} has exited unexpectedly ({status})")]

@@ -69,10 +69,7 @@ async fn run(has_tour: bool, keeps_running: bool) -> Result<(), DemoError> {
     let cluster = Arc::new(Cluster::new(dir.path(), ports));
 
     println!("Little Raft: three processes, each with its own log on disk and its own ports.");
-    println!(
-        "Their data and their output are in {}",
-        dir.path().display()
-    );
+    println!("Their data and their output are in {}", dir.path().display());
     println!("Open the dashboard:\n\n    {}", ports.dashboard_url());
     let result = tokio::select! {
         biased;

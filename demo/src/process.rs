@@ -35,11 +35,7 @@ impl Process {
     #[cfg(unix)]
     pub fn set_paused(&self, is_paused: bool) -> io::Result<()> {
         use rustix::process::{Pid, Signal, kill_process};
-        let signal = if is_paused {
-            Signal::STOP
-        } else {
-            Signal::CONT
-        };
+        let signal = if is_paused { Signal::STOP } else { Signal::CONT };
         Ok(kill_process(Pid::from_child(&self.0), signal)?)
     }
 

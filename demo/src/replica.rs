@@ -44,13 +44,8 @@ type HttpResult<T> = Result<Json<T>, (StatusCode, String)>;
 /// Runs the replica until it fails, or the parent process exits.
 pub async fn run(settings: &str) -> Result<(), DemoError> {
     let settings = serde_json::from_str(settings).map_err(io::Error::from);
-    let Settings {
-        id,
-        ports,
-        data_dir,
-        partitions,
-        members,
-    } = settings.map_err(DemoError::system("parse the settings"))?;
+    let Settings { id, ports, data_dir, partitions, members } =
+        settings.map_err(DemoError::system("parse the settings"))?;
     exit_with_parent();
     tracing_subscriber::fmt().with_ansi(false).init();
 
@@ -127,7 +122,5 @@ async fn remove(State(replica): Handle, Json(id): Json<u64>) -> HttpResult<()> {
 
 fn respond<T>(result: Result<T, impl ToString>) -> HttpResult<T> {
     let unavailable = |text| (StatusCode::SERVICE_UNAVAILABLE, text);
-    result
-        .map(Json)
-        .map_err(|error| unavailable(error.to_string()))
+    result.map(Json).map_err(|error| unavailable(error.to_string()))
 }

@@ -19,11 +19,7 @@ impl Partitionable {
     /// Returns a transport that looks for partition files in `dir`.
     pub fn new(own_address: String, dir: PathBuf) -> Self {
         let tcp = TcpCluster::new(Vec::new(), None);
-        Self {
-            tcp,
-            own_address,
-            dir,
-        }
+        Self { tcp, own_address, dir }
     }
 }
 

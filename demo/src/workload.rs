@@ -60,10 +60,7 @@ impl Workload {
             }
         });
         let clients = clients.collect();
-        Self {
-            ledger,
-            _clients: clients,
-        }
+        Self { ledger, _clients: clients }
     }
 
     pub fn acknowledged(&self) -> usize {
@@ -107,13 +104,7 @@ mod tests {
     fn lost_and_duplicated_writes_are_detected() {
         assert!(verify(&[("a", "a", 1), ("unacknowledged", "x", 1)]).is_ok());
         assert!(matches!(verify(&[]), Err(DemoError::Lost { .. })));
-        assert!(matches!(
-            verify(&[("a", "b", 1)]),
-            Err(DemoError::Lost { .. })
-        ));
-        assert!(matches!(
-            verify(&[("a", "a", 2)]),
-            Err(DemoError::Duplicated { .. })
-        ));
+        assert!(matches!(verify(&[("a", "b", 1)]), Err(DemoError::Lost { .. })));
+        assert!(matches!(verify(&[("a", "a", 2)]), Err(DemoError::Duplicated { .. })));
     }
 }

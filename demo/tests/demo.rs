@@ -36,12 +36,7 @@ impl Running {
         let mut lines = stdout.by_ref().lines().map(Result::unwrap);
         let address = lines.find_map(|line| Some(line.split_once("http://")?.1.to_owned()));
         assert!(lines.any(|line| line.starts_with("Your turn")));
-        Self {
-            process,
-            address: address.unwrap(),
-            _stdout: stdout,
-            _dir: dir,
-        }
+        Self { process, address: address.unwrap(), _stdout: stdout, _dir: dir }
     }
 
     /// Returns the dashboard's port. The HTTP port of each replica follows at the offset of its ID.
@@ -84,13 +79,8 @@ impl Running {
                 continue;
             };
             let frame: Frame = serde_json::from_str(json).unwrap();
-            let voters = frame
-                .replicas
-                .iter()
-                .filter(|replica| replica.part == MemberRole::Voter);
-            let shown: Vec<_> = voters
-                .map(|replica| (&*replica.id, replica.condition))
-                .collect();
+            let voters = frame.replicas.iter().filter(|replica| replica.part == MemberRole::Voter);
+            let shown: Vec<_> = voters.map(|replica| (&*replica.id, replica.condition)).collect();
             if frame.time > since && shown == expected && shown.len() == frame.replicas.len() {
                 return;
             }
@@ -113,10 +103,7 @@ fn tour_verifies_all_writes_and_removes_its_directory() {
     let output = demo("--tour", &dir).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let stdout = String::from_utf8(output.stdout).unwrap();
-    assert!(
-        stdout.ends_with("none was lost or applied twice.\n"),
-        "{stdout}"
-    );
+    assert!(stdout.ends_with("none was lost or applied twice.\n"), "{stdout}");
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
@@ -126,11 +113,9 @@ fn buttons_break_and_replace_replicas() {
     use Condition::{CutOff, Down, Paused, Runs};
     let demo = Running::start();
     demo.request("POST /keys/greeting", "hello");
-    for (action, condition, undo) in [
-        ("pause", Paused, "resume"),
-        ("cut-off", CutOff, "mend"),
-        ("kill", Down, "start"),
-    ] {
+    for (action, condition, undo) in
+        [("pause", Paused, "resume"), ("cut-off", CutOff, "mend"), ("kill", Down, "start")]
+    {
         demo.await_replicas(&[("1", Runs), ("2", Runs), ("3", Runs)]);
         demo.click(action, "2");
         demo.await_replicas(&[("1", Runs), ("2", condition), ("3", Runs)]);
@@ -150,9 +135,7 @@ fn partitioned_replica_loses_its_leader() {
     let has_leader = || {
         let mut stream = TcpStream::connect(("127.0.0.1", demo.port() + 2)).unwrap();
         stream.write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
-        !std::io::read_to_string(stream)
-            .unwrap()
-            .contains(r#""leader":null"#)
+        !std::io::read_to_string(stream).unwrap().contains(r#""leader":null"#)
     };
     demo.await_replicas(&["1", "2", "3"].map(|id| (id, Condition::Runs)));
     demo.click("cut-off", "2");
@@ -173,9 +156,6 @@ fn replicas_exit_when_the_demo_is_killed() {
     for mut connection in connections {
         connection.set_read_timeout(Some(TIMEOUT)).unwrap();
         let ended = connection.read(&mut [0]).map_err(|error| error.kind());
-        assert!(
-            matches!(ended, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)),
-            "{ended:?}"
-        );
+        assert!(matches!(ended, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{ended:?}");
     }
 }

@@ -26,10 +26,7 @@ async fn every_task_counts_once_under_random_faults() {
         while cluster.any().await.read(is_done).await != Ok(true) {
             sleep(Duration::from_secs(1)).await;
         }
-        assert_eq!(
-            cluster.assert_agreement(Computation::total).await,
-            Some(TOTAL)
-        );
+        assert_eq!(cluster.assert_agreement(Computation::total).await, Some(TOTAL));
     })
     .await;
 }

@@ -78,9 +78,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .route("/query", post(query))
         .with_state(replica.clone());
     println!("replica {id} serves http://{address}");
-    axum::serve(listener, routes)
-        .with_graceful_shutdown(shutdown_signal(replica.clone())?)
-        .await?;
+    axum::serve(listener, routes).with_graceful_shutdown(shutdown_signal(replica.clone())?).await?;
     // Returns the cause if the replica has failed.
     Ok(replica.stop().await?)
 }

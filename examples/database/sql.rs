@@ -51,10 +51,7 @@ pub struct Statement {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(
-    untagged,
-    expecting = "expected null, a number, a string or an array of bytes"
-)]
+#[serde(untagged, expecting = "expected null, a number, a string or an array of bytes")]
 pub enum Value {
     Null,
     Integer(i64),
@@ -135,11 +132,7 @@ impl<'a> Request<'a> {
         let is_read_only = connection.is_readonly("main")?;
         let violation = Arc::new(OnceLock::new());
 
-        let limit = if is_read_only {
-            READ_STEPS_MAX
-        } else {
-            WRITE_STEPS_MAX
-        };
+        let limit = if is_read_only { READ_STEPS_MAX } else { WRITE_STEPS_MAX };
         let mut steps = 0;
         let found = violation.clone();
         let should_interrupt = move || {
@@ -158,17 +151,11 @@ impl<'a> Request<'a> {
                 found.get_or_init(|| format!("rowid {rowid} is not allowed"));
             }
         }))?;
-        Ok(Self {
-            connection,
-            is_read_only,
-            violation,
-            response_bytes: 0,
-        })
+        Ok(Self { connection, is_read_only, violation, response_bytes: 0 })
     }
 
     fn run(&mut self, statement: &Statement) -> rusqlite::Result<Output> {
-        self.connection
-            .authorizer(Some(authorizer(self.violation.clone())))?;
+        self.connection.authorizer(Some(authorizer(self.violation.clone())))?;
         let mut batch = Batch::new(self.connection, &statement.sql);
         let mut prepared = batch.next()?.ok_or(rusqlite::Error::Empty)?;
         if !matches!(batch.next(), Ok(None)) {
@@ -202,8 +189,7 @@ impl<'a> Request<'a> {
     /// Lifts the rules, so that the caller can end the transaction.
     fn finish(self) -> rusqlite::Result<()> {
         self.connection.progress_handler(0, None::<fn() -> bool>)?;
-        self.connection
-            .authorizer(None::<fn(AuthContext<'_>) -> Authorization>)
+        self.connection.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)
     }
 }
 
@@ -214,9 +200,7 @@ fn authorizer(violation: Arc<OnceLock<String>>) -> impl FnMut(AuthContext<'_>) -
     move |context| {
         let denied = match context.action {
             // An exhausted sequence has the same error code as a full disk.
-            CreateTable {
-                table_name: "sqlite_sequence",
-            } => "AUTOINCREMENT",
+            CreateTable { table_name: "sqlite_sequence" } => "AUTOINCREMENT",
             CreateTable { .. } => {
                 creates_table = true;
                 return Authorization::Allow;

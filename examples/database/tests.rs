@@ -17,10 +17,7 @@ use crate::store::Database;
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
 fn statements(sql: &[&str]) -> Vec<Statement> {
-    let statement = |sql: &&str| Statement {
-        sql: sql.to_string(),
-        params: Vec::new(),
-    };
+    let statement = |sql: &&str| Statement { sql: sql.to_string(), params: Vec::new() };
     sql.iter().map(statement).collect()
 }
 
@@ -88,10 +85,7 @@ async fn transactions_survive_random_faults() {
     let app = App::with(|builder, _| builder.start_durable(Database::open));
     let test = Test::new(app).seeds(1..=3);
     test.run(async |cluster| {
-        let setup = [
-            "CREATE TABLE t (id UNIQUE, amount)",
-            "INSERT INTO t VALUES ('sum', 0)",
-        ];
+        let setup = ["CREATE TABLE t (id UNIQUE, amount)", "INSERT INTO t VALUES ('sum', 0)"];
         let created = cluster.replica(1).propose(statements(&setup)).await;
         created.unwrap().unwrap();
         cluster.inject_faults();
@@ -126,18 +120,11 @@ async fn isolated_leader_serves_no_queries() {
     let test = Test::new(app);
     test.run(async |cluster| {
         let leader = cluster.leader().await;
-        let query = || {
-            crate::query(
-                State(cluster.replica(leader)),
-                Json(statements(&["SELECT 1"])),
-            )
-        };
+        let query =
+            || crate::query(State(cluster.replica(leader)), Json(statements(&["SELECT 1"])));
         assert!(query().await.is_ok());
         cluster.isolate(leader);
-        assert_eq!(
-            query().await.unwrap_err().0,
-            StatusCode::SERVICE_UNAVAILABLE
-        );
+        assert_eq!(query().await.unwrap_err().0, StatusCode::SERVICE_UNAVAILABLE);
     })
     .await;
 }
@@ -165,10 +152,7 @@ fn parameters_round_trip() {
     let fixture = Fixture::new();
     let outputs = fixture.database.view().unwrap().query(&decoded).unwrap();
     let json = serde_json::to_string(&outputs.unwrap()).unwrap();
-    assert_eq!(
-        json,
-        r#"[{"rows":[[null,-1,0.5,"é",[0,255]]],"changes":0}]"#
-    );
+    assert_eq!(json, r#"[{"rows":[[null,-1,0.5,"é",[0,255]]],"changes":0}]"#);
 }
 
 #[test]
@@ -211,13 +195,7 @@ fn sql_errors_roll_back_the_request() {
 fn unlisted_functions_are_rejected_everywhere() {
     let mut fixture = Fixture::new();
     let insert = "INSERT INTO t (x) VALUES (3)";
-    for call in [
-        "random()",
-        "date('now')",
-        "CURRENT_TIME",
-        "last_insert_rowid()",
-        "changes()",
-    ] {
+    for call in ["random()", "date('now')", "CURRENT_TIME", "last_insert_rowid()", "changes()"] {
         let default = format!("CREATE TABLE u (x DEFAULT ({call}))");
         let trigger = format!("CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT {call}; END");
         let check = format!("CREATE TABLE u (x CHECK ({call}))");
@@ -293,10 +271,7 @@ fn deep_nesting_does_not_overflow_the_stack() {
     fixture.assert_rejected(&[&create], "too large");
 
     let tables = (1..350).map(|n| format!(",c{n} AS(SELECT*FROM c{})", n - 1));
-    let select = format!(
-        "WITH c0 AS (SELECT 1){} SELECT * FROM c349",
-        tables.collect::<String>()
-    );
+    let select = format!("WITH c0 AS (SELECT 1){} SELECT * FROM c349", tables.collect::<String>());
     fixture.assert_rejected(&[&select], "too deep");
 }
 
@@ -307,10 +282,7 @@ fn queries_cannot_write() {
         let response = fixture.database.view().unwrap().query(&statements(&[sql]));
         assert!(response.unwrap().is_err(), "{sql}");
     }
-    assert_eq!(
-        rows(&fixture.database, "SELECT x FROM t"),
-        [[Value::Integer(1)]]
-    );
+    assert_eq!(rows(&fixture.database, "SELECT x FROM t"), [[Value::Integer(1)]]);
 }
 
 #[test]
@@ -318,19 +290,10 @@ fn applied_index_survives_a_restart_but_not_a_restore() {
     let Fixture { mut database, dir } = Fixture::new();
     let index = 0x8000_0001_8000_0002;
     let context = Context::new(index, UNIX_EPOCH);
-    database
-        .apply(statements(&["DELETE FROM t"]), &context)
-        .unwrap()
-        .unwrap();
-    database
-        .commit(LogId::new(index, 1), &LibraryState::default())
-        .unwrap();
+    database.apply(statements(&["DELETE FROM t"]), &context).unwrap().unwrap();
+    database.commit(LogId::new(index, 1), &LibraryState::default()).unwrap();
     let mut snapshot = Vec::new();
-    database
-        .snapshot()
-        .unwrap()
-        .write_to(&mut snapshot)
-        .unwrap();
+    database.snapshot().unwrap().write_to(&mut snapshot).unwrap();
     drop(database);
 
     let mut database = Database::open(dir.path()).unwrap();
@@ -343,9 +306,7 @@ fn applied_index_survives_a_restart_but_not_a_restore() {
 #[test]
 fn corruption_is_not_a_response() {
     let Fixture { mut database, dir } = Fixture::new();
-    database
-        .commit(LogId::new(1, 1), &LibraryState::default())
-        .unwrap();
+    database.commit(LogId::new(1, 1), &LibraryState::default()).unwrap();
     drop(database);
     let path = dir.path().join("data.db");
     let mut file = File::options().write(true).open(&path).unwrap();
@@ -360,8 +321,5 @@ fn corruption_is_not_a_response() {
 
     drop(database);
     fs::write(path, "").unwrap();
-    assert_eq!(
-        Database::open(dir.path()).unwrap_err().kind(),
-        ErrorKind::InvalidData
-    );
+    assert_eq!(Database::open(dir.path()).unwrap_err().kind(), ErrorKind::InvalidData);
 }

@@ -54,17 +54,9 @@ type Response<T> = Result<T, (StatusCode, String)>;
 #[command(about = "A replicated key-value service")]
 enum Arguments {
     /// Write a key without replication
-    Put {
-        dir: PathBuf,
-        key: String,
-        value: String,
-    },
+    Put { dir: PathBuf, key: String, value: String },
     /// Run one replica
-    Serve {
-        dir: PathBuf,
-        id: u64,
-        address: String,
-    },
+    Serve { dir: PathBuf, id: u64, address: String },
     #[command(flatten)]
     Admin(littleraft_admin::cli::Command),
 }
@@ -117,15 +109,10 @@ async fn get_key(State(replica): Service, Path(key): Path<String>) -> Response<S
     let wanted = key.clone();
     let found = tokio::task::spawn_blocking(move || view?.get(&wanted));
     let found = found.await.map_err(unavailable)?;
-    if found
-        .as_ref()
-        .is_err_and(|error| error.kind() == ErrorKind::InvalidData)
-    {
+    if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidData) {
         replica.report_corruption(move |store| store.view()?.get(&key).map(drop));
     }
-    found
-        .map_err(unavailable)?
-        .ok_or((StatusCode::NOT_FOUND, "the key does not exist".into()))
+    found.map_err(unavailable)?.ok_or((StatusCode::NOT_FOUND, "the key does not exist".into()))
 }
 
 /// Bootstraps the cluster from the data of the member with the lowest id, unless a member has one.

@@ -144,10 +144,7 @@ fn transport_reports_crashed_and_unreachable_peers() {
     };
     let replicas: Vec<_> = (1..).zip(services).map(start).collect();
     // With this election timeout, only a crash report starts an election.
-    let timing = Timing {
-        election: 2 * TIMEOUT,
-        ..Timing::default()
-    };
+    let timing = Timing { election: 2 * TIMEOUT, ..Timing::default() };
     replicas[0].set_timing(timing).wait().unwrap();
     for replica in &replicas {
         replica.read(|_| ()).wait().unwrap();

@@ -80,9 +80,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .route("/retention", put(set_retention))
         .with_state(replica.clone());
     println!("replica {id} serves http://{address}");
-    axum::serve(listener, routes)
-        .with_graceful_shutdown(shutdown_signal(replica.clone())?)
-        .await?;
+    axum::serve(listener, routes).with_graceful_shutdown(shutdown_signal(replica.clone())?).await?;
     // Returns the cause if the replica has failed.
     Ok(replica.stop().await?)
 }
@@ -92,11 +90,7 @@ async fn append(
     Path((producer, sequence)): Path<(String, u64)>,
     lines: String,
 ) -> HttpResult<u64> {
-    let batch = Batch {
-        producer,
-        sequence,
-        lines,
-    };
+    let batch = Batch { producer, sequence, lines };
     propose(&replica, Command::Append(batch)).await
 }
 

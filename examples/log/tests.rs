@@ -20,18 +20,13 @@ fn app() -> App<Log> {
 }
 
 fn append(producer: &str, sequence: u64, lines: &str) -> Command {
-    Command::Append(Batch {
-        producer: producer.into(),
-        sequence,
-        lines: lines.into(),
-    })
+    Command::Append(Batch { producer: producer.into(), sequence, lines: lines.into() })
 }
 
 /// Applies and commits a command.
 fn execute(log: &mut Log, command: Command) -> Result<u64, Rejection> {
     let response = log.apply(command, &Context::new(1, UNIX_EPOCH)).unwrap();
-    log.commit(LogId::new(1, 1), &LibraryState::default())
-        .unwrap();
+    log.commit(LogId::new(1, 1), &LibraryState::default()).unwrap();
     response
 }
 
@@ -122,10 +117,7 @@ async fn batches_are_stored_once_and_in_order_under_random_faults() {
         );
         assert_eq!(cluster.assert_agreement(records).await, read);
         cluster.assert_agreement(dump).await;
-        assert_eq!(
-            read.into_iter().partition(|record| record.starts_with('a')),
-            (a, b)
-        );
+        assert_eq!(read.into_iter().partition(|record| record.starts_with('a')), (a, b));
     })
     .await;
 }
@@ -190,10 +182,7 @@ fn producers_are_limited() {
     for producer in 0..1_000 {
         apply(append(&producer.to_string(), 1, "x")).unwrap();
     }
-    assert_eq!(
-        apply(append("new", 1, "x")),
-        Err(Rejection::TooManyProducers)
-    );
+    assert_eq!(apply(append("new", 1, "x")), Err(Rejection::TooManyProducers));
     apply(append("0", 2, "x")).unwrap();
 }
 
@@ -206,10 +195,7 @@ fn offset_must_start_a_record() {
     assert_eq!(log.read(second).unwrap().unwrap().records, ["two"]);
     let end = log.end();
     for offset in [1, second - 1, second + 1, end + 1, u64::MAX] {
-        assert_eq!(
-            log.read(offset).unwrap(),
-            Err(Rejection::InvalidOffset { end })
-        );
+        assert_eq!(log.read(offset).unwrap(), Err(Rejection::InvalidOffset { end }));
     }
 }
 
@@ -245,8 +231,5 @@ fn corruption_is_neither_read_nor_sent() {
     assert_eq!(sent.unwrap_err().kind(), ErrorKind::InvalidData);
 
     fs::write(&path, &intact[1..]).unwrap();
-    assert_eq!(
-        Log::open(dir.path()).unwrap_err().kind(),
-        ErrorKind::InvalidData
-    );
+    assert_eq!(Log::open(dir.path()).unwrap_err().kind(), ErrorKind::InvalidData);
 }

@@ -186,9 +186,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = listener.map_err(|error| format!("cannot listen for HTTP: {error}"))?;
     println!("replica {id} serves http://{}", listener.local_addr()?);
     let shutdown = shutdown_signal(replica.clone())?;
-    axum::serve(listener, routes)
-        .with_graceful_shutdown(shutdown)
-        .await?;
+    axum::serve(listener, routes).with_graceful_shutdown(shutdown).await?;
     // Returns the cause if the replica has failed.
     Ok(replica.stop().await?)
 }

@@ -24,10 +24,7 @@ async fn clients_see_each_registration_under_random_faults() {
         let mut checked = 0;
         for port in 1..=60 {
             sleep(Duration::from_millis(cluster.random(800))).await;
-            if execute(State(cluster.any().await), register(port))
-                .await
-                .is_err()
-            {
+            if execute(State(cluster.any().await), register(port)).await.is_err() {
                 continue;
             }
             if let Ok(Json(address)) =
@@ -56,11 +53,7 @@ async fn registration_expires_after_a_failover() {
     let test = Test::new(App::new(Registry::default));
     test.run(async |cluster| {
         let services = |registry: &Registry| registry.services.clone();
-        assert!(
-            execute(State(cluster.replica(1)), register(1))
-                .await
-                .is_ok()
-        );
+        assert!(execute(State(cluster.replica(1)), register(1)).await.is_ok());
         cluster.crash(cluster.leader().await);
         sleep(Duration::from_secs(50)).await;
         assert_eq!(cluster.assert_agreement(services).await.len(), 1);

@@ -102,10 +102,7 @@ pub(crate) fn check_layout(data_dir: &Path) -> Result<(), DirError> {
 /// member (full or witness). The library performs the same check, but too late to prevent a store
 /// file from being created.
 pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
-    let failed = |source| DirError::Io {
-        path: data_dir.into(),
-        source,
-    };
+    let failed = |source| DirError::Io { path: data_dir.into(), source };
     check_layout(data_dir)?;
     create_dir(data_dir).map_err(failed)?;
     let marker = data_dir.join("witness");

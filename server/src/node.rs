@@ -98,11 +98,7 @@ impl Node {
         command: Kind,
     ) -> Result<CommandResponse, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
-        let space_timeout = if frees_space(&command) {
-            SPACE_TIMEOUT
-        } else {
-            Duration::ZERO
-        };
+        let space_timeout = if frees_space(&command) { SPACE_TIMEOUT } else { Duration::ZERO };
         // An anonymous caller is omitted from the log entry.
         let caller = Some(caller).filter(|caller| !caller.user.is_empty());
         let command = encode_for(caller, command);
@@ -172,14 +168,10 @@ impl Node {
             let leases: Vec<_> = times
                 .iter()
                 .filter_map(|time| time.checkpointed)
-                .map(|lease| Lease {
-                    remaining: 0,
-                    ..lease
-                })
+                .map(|lease| Lease { remaining: 0, ..lease })
                 .collect();
             if renew && !leases.is_empty() {
-                self.propose(Kind::CheckpointLeases(CheckpointLeases { leases }))
-                    .await?;
+                self.propose(Kind::CheckpointLeases(CheckpointLeases { leases })).await?;
             } else if times.len() == count && !times.iter().any(|time| time.is_pending) {
                 return Ok(times);
             }
@@ -192,11 +184,7 @@ impl Node {
 
     /// Waits until this replica is the leader and returns its term.
     pub async fn wait_for_leadership(&self) -> u64 {
-        match self
-            .replica
-            .status_when(|status| status.state == State::Leader)
-            .await
-        {
+        match self.replica.status_when(|status| status.state == State::Leader).await {
             Ok(status) => status.term,
             // The replica has stopped and will never become leader.
             Err(_) => std::future::pending().await,
@@ -301,9 +289,7 @@ impl Node {
     pub async fn set_timing(&self, timing: Timing) -> Result<Membership, Status> {
         let changed =
             tokio::time::timeout(self.change_timeout(), self.replica.set_timing(timing)).await;
-        changed
-            .unwrap_or(Err(MembersError::Unknown))
-            .map_err(members_error_status)
+        changed.unwrap_or(Err(MembersError::Unknown)).map_err(members_error_status)
     }
 
     /// Transfers leadership to the voter `to` and waits until this replica observes the new leader.
@@ -340,18 +326,14 @@ impl Node {
     /// Waits for a leadership or membership change, for at most `time`.
     pub async fn changed_or(&self, time: Duration) {
         let revision = self.replica.status().revision;
-        let changed = self
-            .replica
-            .status_when(move |status| status.revision > revision);
+        let changed = self.replica.status_when(move |status| status.revision > revision);
         drop(tokio::time::timeout(time, changed).await);
     }
 
     /// Waits until this replica has a leader if `is_known` is `true`, or has no leader if it is
     /// `false`. Never completes once the replica has stopped.
     pub async fn until_leader(&self, is_known: bool) {
-        let known = self
-            .replica
-            .status_when(move |status| status.leader.is_some() == is_known);
+        let known = self.replica.status_when(move |status| status.leader.is_some() == is_known);
         if known.await.is_err() {
             std::future::pending().await
         }
@@ -437,11 +419,7 @@ pub async fn wait_for_status<M: RawStateMachine>(
             return status;
         }
         // Stopping the replica also changes its status, so the next iteration detects the stop.
-        drop(
-            replica
-                .status_when(move |current| current.revision > status.revision)
-                .await,
-        );
+        drop(replica.status_when(move |current| current.revision > status.revision).await);
     }
 }
 

@@ -80,15 +80,9 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     check_layout(dir)?;
     let file = store_file(dir);
     let survivor = inspect(dir)?;
-    let has_store = file.try_exists().map_err(|source| DirError::Io {
-        path: dir.into(),
-        source,
-    })?;
-    let salvage = if args.salvage && has_store {
-        Some(Salvage::open(&file)?)
-    } else {
-        None
-    };
+    let has_store =
+        file.try_exists().map_err(|source| DirError::Io { path: dir.into(), source })?;
+    let salvage = if args.salvage && has_store { Some(Salvage::open(&file)?) } else { None };
     for (revision, key) in salvage.iter().flat_map(|salvage| &salvage.corrupt) {
         writeln!(
             io::stdout(),
@@ -141,9 +135,7 @@ fn empty_store_at(position: LogId) -> io::Result<Store> {
 
 fn recover(dir: &Path, bump: u64, store: &Store) -> Result<Recovered, RecoverError> {
     let _spinner = progress::busy("recovering");
-    let recovery = Recovery::accept_data_loss()
-        .machine(store)
-        .first_command(bump::raise(bump));
+    let recovery = Recovery::accept_data_loss().machine(store).first_command(bump::raise(bump));
     Ok(recover_cluster(dir, &recovery)?)
 }
 

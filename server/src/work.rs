@@ -92,10 +92,7 @@ pub async fn offload<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, Rejection> + Send + 'static,
 ) -> Result<T, Status> {
     static PERMITS: Semaphore = Semaphore::const_new(SHORT_READS_MAX);
-    let permit = PERMITS
-        .acquire()
-        .await
-        .expect("semaphore should never be closed");
+    let permit = PERMITS.acquire().await.expect("semaphore should never be closed");
     on_thread(permit, read).await?.map_err(rejected)
 }
 
@@ -140,10 +137,7 @@ enum LockKey {
 impl Queue {
     /// Creates a queue with `permits` concurrent permits.
     pub fn new(permits: usize) -> Self {
-        Self {
-            permits: Arc::new(Semaphore::new(permits)),
-            locks: Mutex::default(),
-        }
+        Self { permits: Arc::new(Semaphore::new(permits)), locks: Mutex::default() }
     }
 
     /// Waits for a permit and runs `work` on a blocking thread.
@@ -187,10 +181,7 @@ mod tests {
     use super::*;
 
     fn origin(address: u8, connection: u64) -> Origin {
-        Origin {
-            address: Some([10, 0, 0, address].into()),
-            connection,
-        }
+        Origin { address: Some([10, 0, 0, address].into()), connection }
     }
 
     /// Enqueues one request for each origin, in order, and returns how many requests are served
@@ -232,8 +223,6 @@ mod tests {
         let canceled = queue.run(origin(1, 2), move || started.send(()));
         assert!(canceled.now_or_never().is_none());
         drop(permit);
-        has_started
-            .recv()
-            .expect_err("work should have been dropped");
+        has_started.recv().expect_err("work should have been dropped");
     }
 }

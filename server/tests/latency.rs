@@ -32,10 +32,7 @@ async fn fill(server: &Server) {
         let puts = (first..first + PUTS).map(|number| RequestOp {
             request: Some(Request::RequestPut(put(format!("many/{number}")))),
         });
-        let request = TxnRequest {
-            success: puts.collect(),
-            ..TxnRequest::default()
-        };
+        let request = TxnRequest { success: puts.collect(), ..TxnRequest::default() };
         let mut kv = kv.clone();
         transactions.spawn(async move { kv.txn(request).await.expect("write should succeed") });
     }
@@ -43,11 +40,8 @@ async fn fill(server: &Server) {
 }
 
 async fn delete(server: &Server) {
-    let request = DeleteRangeRequest {
-        key: "many/".into(),
-        range_end: "many0".into(),
-        prev_kv: false,
-    };
+    let request =
+        DeleteRangeRequest { key: "many/".into(), range_end: "many0".into(), prev_kv: false };
     let deleted = server.kv().await.delete_range(request).await;
     let deleted = deleted.expect("delete should succeed").into_inner().deleted;
     assert!(deleted >= KEYS as i64, "{deleted}");
@@ -61,9 +55,7 @@ async fn longest_put(server: &Server, long: impl Future<Output = ()>) -> Duratio
         let mut longest = Duration::ZERO;
         while !*has_ended.borrow() {
             let started_at = Instant::now();
-            kv.put(put("other".into()))
-                .await
-                .expect("put should succeed");
+            kv.put(put("other".into())).await.expect("put should succeed");
             longest = longest.max(started_at.elapsed());
         }
         longest

@@ -34,10 +34,8 @@ fn main() -> ExitCode {
     let before: PathBuf = options
         .find("--before")
         .expect("--before must be the path of a benchmark binary from another build");
-    let after = options.or(
-        "--after",
-        std::env::current_exe().expect("current executable should have a path"),
-    );
+    let after = options
+        .or("--after", std::env::current_exe().expect("current executable should have a path"));
     let mut old = BTreeMap::new();
     let mut new = BTreeMap::new();
     // Restart the clusters several times to average out random effects, such as file placement,
@@ -53,11 +51,7 @@ fn main() -> ExitCode {
     for (((name, unit), old), new) in old.iter().zip(new.values()) {
         report.figure(&format!("{name} before"), unit, Spread::of(old));
         report.figure(&format!("{name} after"), unit, Spread::of(new));
-        report.figure(
-            &format!("{name} after / before"),
-            "times",
-            Spread::of_ratios(new, old),
-        );
+        report.figure(&format!("{name} after / before"), "times", Spread::of_ratios(new, old));
     }
     report.finish()
 }
@@ -100,11 +94,7 @@ impl Side<'_> {
             ("throughput", "ops/s", stats.rate),
             ("CPU time", "us/op", cpu_micros / stats.count),
         ] {
-            self.record(
-                &format!("{operation}, {clients} clients: {figure}"),
-                unit,
-                value,
-            );
+            self.record(&format!("{operation}, {clients} clients: {figure}"), unit, value);
         }
     }
 
@@ -119,9 +109,6 @@ impl Side<'_> {
     }
 
     fn record(&mut self, name: &str, unit: &'static str, value: f64) {
-        self.samples
-            .entry((name.into(), unit))
-            .or_default()
-            .push(value);
+        self.samples.entry((name.into(), unit)).or_default().push(value);
     }
 }

@@ -126,9 +126,7 @@ fn no_faults(cluster: &mut Cluster, report: &mut Report, options: &Options) {
     let minutes: f64 = options.or("--minutes", 5.0);
     let leader = cluster.leader();
     let before = cluster.member(leader).status();
-    cluster
-        .member(leader)
-        .start_load(options.or("--clients", 64));
+    cluster.member(leader).start_load(options.or("--clients", 64));
     let started_at = Instant::now();
     thread::sleep(Duration::from_secs_f64(minutes * 60.0));
     let terms = cluster.ids().map(|id| cluster.member(id).status().term);
@@ -139,10 +137,5 @@ fn no_faults(cluster: &mut Cluster, report: &mut Report, options: &Options) {
     report.figure("rate meanwhile", "writes/s", Spread::of(&[rate]));
     report.figure("for", "minutes", Spread::of(&[minutes]));
     let found = Spread::of(&[elections as f64]);
-    report.check(
-        "elections that nothing caused",
-        "",
-        found,
-        Bound::AtMost(0.0),
-    );
+    report.check("elections that nothing caused", "", found, Bound::AtMost(0.0));
 }

@@ -70,9 +70,7 @@ fn write_all_keys(replica: &Replica<Store>) -> Result<(), Box<dyn Error>> {
 /// Returns the highest resident set size of this process so far.
 fn peak_megabytes() -> Result<f64, Box<dyn Error>> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmHWM:");
+    let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
     let kibibytes: f64 = words.nth(1).ok_or("no peak is reported")?.parse()?;
     Ok(kibibytes * 1024.0 / 1e6)
 }

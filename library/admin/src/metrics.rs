@@ -16,28 +16,14 @@ use prometheus::{
 
 /// The name, the description and the value of each gauge that is derived from the status.
 const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
-    ("has_leader", "Whether a leader is known.", |status| {
-        status.leader.is_some().into()
-    }),
-    ("is_leader", "Whether this is the leader.", |status| {
-        (status.state == State::Leader).into()
-    }),
-    ("is_voter", "Whether this is a voter.", |status| {
-        status.is_voter.into()
-    }),
+    ("has_leader", "Whether a leader is known.", |status| status.leader.is_some().into()),
+    ("is_leader", "Whether this is the leader.", |status| (status.state == State::Leader).into()),
+    ("is_voter", "Whether this is a voter.", |status| status.is_voter.into()),
     ("term", "Current term.", |status| status.term as f64),
-    ("committed_index", "Last committed index.", |status| {
-        status.committed as f64
-    }),
-    ("applied_index", "Last applied index.", |status| {
-        status.applied as f64
-    }),
-    ("log_size_bytes", "Size of the log.", |status| {
-        status.log_bytes as f64
-    }),
-    ("is_apply_paused", "Whether applying fails.", |status| {
-        status.apply_error.is_some().into()
-    }),
+    ("committed_index", "Last committed index.", |status| status.committed as f64),
+    ("applied_index", "Last applied index.", |status| status.applied as f64),
+    ("log_size_bytes", "Size of the log.", |status| status.log_bytes as f64),
+    ("is_apply_paused", "Whether applying fails.", |status| status.apply_error.is_some().into()),
     ("is_snapshot_failing", "Whether snapshots fail.", |status| {
         status.snapshot_error.is_some().into()
     }),

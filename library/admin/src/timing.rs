@@ -18,14 +18,10 @@ fn check_limits(timing: Timing) -> Result<(), String> {
     let heartbeat = timing.heartbeat;
     let election = timing.election;
     if heartbeat < Duration::from_millis(1) || heartbeat > Duration::from_secs(60) {
-        return Err(format!(
-            "heartbeat interval {heartbeat:?} is out of range (1ms to 60s)"
-        ));
+        return Err(format!("heartbeat interval {heartbeat:?} is out of range (1ms to 60s)"));
     }
     if election > Duration::from_secs(600) {
-        return Err(format!(
-            "election timeout {election:?} is out of range (at most 600s)"
-        ));
+        return Err(format!("election timeout {election:?} is out of range (at most 600s)"));
     }
     if election < 5 * heartbeat {
         return Err(format!(

@@ -71,9 +71,7 @@ impl<T: for<'a> Encode<Source<'a>> + for<'a> Decode<'a, Source<'a>>> Codec for T
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(input);
-        let value = decoder
-            .decode_with(&mut Source(input))
-            .map_err(to_decode_error)?;
+        let value = decoder.decode_with(&mut Source(input)).map_err(to_decode_error)?;
         input.advance(decoder.position());
         Ok(value)
     }
@@ -125,10 +123,9 @@ impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Truncated => f.write_str("unexpected end of input"),
-            Self::Invalid(reason) => write!(
-                f,
-                "{reason} (the data is corrupted or from an incompatible version)"
-            ),
+            Self::Invalid(reason) => {
+                write!(f, "{reason} (the data is corrupted or from an incompatible version)")
+            }
             Self::Trailing(count) => write!(f, "{count} trailing bytes after the end of the value"),
         }
     }

@@ -117,13 +117,7 @@ pub struct Proposal {
 impl Proposal {
     /// Creates a proposal without preconditions.
     pub fn new(kind: EntryKind, checksum: u32, payload: Bytes) -> Self {
-        Self {
-            kind,
-            checksum,
-            payload,
-            after: 0,
-            members_version: None,
-        }
+        Self { kind, checksum, payload, after: 0, members_version: None }
     }
 
     /// Creates a proposal for a state machine command.

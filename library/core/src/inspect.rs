@@ -153,10 +153,7 @@ impl Raft {
             process: peer.acknowledged.process(),
             match_index: peer.match_index.0,
             progress_at: peer.link.progress_at().as_nanos(),
-            needs_snapshot: peer
-                .pipeline
-                .needs_snapshot(&self.server)
-                .map(|index| index.0),
+            needs_snapshot: peer.pipeline.needs_snapshot(&self.server).map(|index| index.0),
             snapshot_bytes: peer.pipeline.snapshot_bytes(),
             is_stalled: peer.match_index < self.server.log.last_index()
                 && peer.link.is_stalled(&self.server),
@@ -211,23 +208,14 @@ impl Raft {
         assert!(committed <= last, "committed {committed} > last {last}");
         assert!(base <= durable, "base {base} > durable {durable}");
         assert!(durable <= last, "durable {durable} > last {last}");
-        assert!(
-            applied <= committed,
-            "applied {applied} > committed {committed}"
-        );
+        assert!(applied <= committed, "applied {applied} > committed {committed}");
         if let ServerState::Leader(leader) = &self.state {
             assert_eq!(server.leader, Some(server.config.id));
             for (id, peer) in &leader.peers {
                 let matched = peer.match_index;
                 let next = peer.next_index;
-                assert!(
-                    matched < next,
-                    "match index {matched} >= next index {next} of {id:?}"
-                );
-                assert!(
-                    matched <= last,
-                    "match index {matched} of {id:?} > last {last}"
-                );
+                assert!(matched < next, "match index {matched} >= next index {next} of {id:?}");
+                assert!(matched <= last, "match index {matched} of {id:?} > last {last}");
             }
         }
     }

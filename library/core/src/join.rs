@@ -111,10 +111,7 @@ impl JoinRejection {
     /// Returns whether a leader has found that the settings or the membership must change.
     pub fn is_permanent(&self) -> bool {
         use JoinRejection::{AddressOf, NotListed, OtherAddress, Token, Witness};
-        matches!(
-            self,
-            Token | NotListed | AddressOf(_) | OtherAddress(_) | Witness
-        )
+        matches!(self, Token | NotListed | AddressOf(_) | OtherAddress(_) | Witness)
     }
 }
 
@@ -173,12 +170,7 @@ impl fmt::Display for JoinRejection {
 
 impl JoinRequest {
     pub(crate) fn bytes(&self) -> usize {
-        self.address.len()
-            + self
-                .initial_members
-                .iter()
-                .map(Member::bytes)
-                .sum::<usize>()
+        self.address.len() + self.initial_members.iter().map(Member::bytes).sum::<usize>()
     }
 }
 

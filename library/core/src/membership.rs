@@ -15,11 +15,7 @@ impl Membership {
     pub fn initial(members: impl IntoIterator<Item = Member>) -> Self {
         let mut members: Vec<Member> = members.into_iter().collect();
         members.sort_by_key(|member| member.id);
-        Self {
-            version: 1,
-            members,
-            ..Self::default()
-        }
+        Self { version: 1, members, ..Self::default() }
     }
 
     /// Returns the member with this id.
@@ -233,9 +229,7 @@ impl Membership {
     /// Returns whether a correct leader could have created this membership.
     pub(crate) fn is_plausible(&self) -> bool {
         self.version < PLAUSIBLE_MAX
-            && self
-                .timing
-                .is_none_or(|timing| timing.check_consistency().is_ok())
+            && self.timing.is_none_or(|timing| timing.check_consistency().is_ok())
     }
 }
 
@@ -243,10 +237,7 @@ impl Member {
     /// Gives this member's id to a data directory. An earlier replacement is dropped.
     fn claim(&mut self, directory_id: u64) {
         if *self.directory_id.get_or_insert(directory_id) != directory_id {
-            self.replacement = Some(Replacement {
-                directory_id,
-                is_promoted: false,
-            });
+            self.replacement = Some(Replacement { directory_id, is_promoted: false });
         }
     }
 }

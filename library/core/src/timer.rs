@@ -22,10 +22,7 @@ impl Timer {
 
     /// Starts the timer, unless it already has an earlier deadline.
     pub(crate) fn start_no_later_than(&mut self, deadline: Instant) {
-        self.start(
-            self.deadline
-                .map_or(deadline, |current| current.min(deadline)),
-        );
+        self.start(self.deadline.map_or(deadline, |current| current.min(deadline)));
     }
 
     pub(crate) fn stop(&mut self) {

@@ -38,11 +38,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(size: u64) -> Self {
-        Self {
-            size,
-            transport: MemoryCluster::new(),
-            dir: TempDir::new().unwrap(),
-        }
+        Self { size, transport: MemoryCluster::new(), dir: TempDir::new().unwrap() }
     }
 
     fn builder(&self, id: u64) -> Builder<Fragile> {
@@ -98,13 +94,7 @@ fn dashboards_of_peers_are_merged() {
     let cluster = Cluster::new(3);
     let addresses: [_; 3] = std::array::from_fn(|_| free_address());
     let urls = addresses.map(|address| format!("http://{address}"));
-    let start = |id| {
-        cluster.serve(
-            id,
-            Dashboard::new().peers(&urls),
-            addresses[id as usize - 1],
-        )
-    };
+    let start = |id| cluster.serve(id, Dashboard::new().peers(&urls), addresses[id as usize - 1]);
     let replicas = [1, 2, 3].map(start);
     let mut frames = frames(addresses[0], "/frames");
     let reporting = |frame: Frame| -> Vec<bool> {
@@ -129,10 +119,7 @@ fn joining_replica_is_shown_without_the_reason() {
     let mut frames = frames(address, "/frames")
         .inspect(|frame| assert!(!format!("{frame:?}").contains(&reason), "{frame:?}"));
     let shows = |frame: &Frame, condition| {
-        frame
-            .replicas
-            .iter()
-            .any(|replica| replica.condition == condition)
+        frame.replicas.iter().any(|replica| replica.condition == condition)
     };
     // The event is the warning that contains the reason.
     assert!(frames.any(|frame| shows(&frame, Condition::Joining) && !frame.events.is_empty()));
@@ -151,9 +138,8 @@ fn other_observers_are_kept() {
         builder.observer(move |_| flag.store(true, Ordering::Relaxed))
     };
     let builder = observe(cluster.builder(1), &before);
-    let _replica = observe(serve(Dashboard::new(), builder, address), &after)
-        .start(Fragile::default)
-        .unwrap();
+    let _replica =
+        observe(serve(Dashboard::new(), builder, address), &after).start(Fragile::default).unwrap();
     assert!(frames(address, "/frames").any(|frame| !frame.events.is_empty()));
     let both = || before.load(Ordering::Relaxed) && after.load(Ordering::Relaxed);
     until("both observers to be called", both);
@@ -175,11 +161,7 @@ fn dashboard_ends_with_its_replica() {
 fn unknown_hosts_are_rejected_and_streams_are_limited() {
     let cluster = Cluster::new(1);
     let address = free_address();
-    let _replica = cluster.serve(
-        1,
-        Dashboard::new().peers(["http://peer.invalid:1"]),
-        address,
-    );
+    let _replica = cluster.serve(1, Dashboard::new().peers(["http://peer.invalid:1"]), address);
     for path in ["/", "/about", "/frames", "/reports"] {
         assert_eq!(get(address, path, "evil.example").0, 403, "{path}");
     }
@@ -208,16 +190,10 @@ fn nested_router_shows_a_failure_without_its_data() {
     }
 
     let mut frames = frames(address, "/raft/frames");
-    assert!(frames.any(|frame| {
-        frame
-            .replicas
-            .iter()
-            .any(|replica| replica.state == State::Leader)
-    }));
+    assert!(
+        frames.any(|frame| { frame.replicas.iter().any(|replica| replica.state == State::Leader) })
+    );
     replica.propose("a secret".into()).wait().unwrap_err();
     let rest = format!("{:?}", frames.collect::<Vec<_>>());
-    assert!(
-        rest.contains("stopped after a failure") && !rest.contains("secret"),
-        "{rest}"
-    );
+    assert!(rest.contains("stopped after a failure") && !rest.contains("secret"), "{rest}");
 }

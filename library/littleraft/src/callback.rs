@@ -23,12 +23,9 @@ pub(crate) fn contain_panic<T>(name: &str, callback: impl FnOnce() -> T) -> io::
 
 /// Runs a future, and returns a panic as the reason to stop.
 pub(crate) async fn catch_panic<F: Future>(future: F) -> Result<F::Output, StopReason> {
-    AssertUnwindSafe(future)
-        .catch_unwind()
-        .await
-        .map_err(|panic| {
-            let text = panic.downcast_ref::<&str>().copied();
-            let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-            StopReason::Panic(text.unwrap_or("no panic message").into())
-        })
+    AssertUnwindSafe(future).catch_unwind().await.map_err(|panic| {
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        StopReason::Panic(text.unwrap_or("no panic message").into())
+    })
 }

@@ -16,13 +16,7 @@ use crate::callback::contain_panic;
 
 pub(crate) fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let (sender, items) = mpsc::unbounded();
-    (
-        Sender(sender),
-        Receiver {
-            items,
-            peeked: None,
-        },
-    )
+    (Sender(sender), Receiver { items, peeked: None })
 }
 
 pub(crate) struct Sender<T>(mpsc::UnboundedSender<T>);
@@ -130,11 +124,7 @@ impl Limit {
         let bytes = bytes + self.overhead;
         let used = self.used.fetch_add(bytes, Ordering::Relaxed);
         self.requested.fetch_add(1, Ordering::Relaxed);
-        let permit = Permit {
-            limit: self.clone(),
-            bytes,
-            has_succeeded: false,
-        };
+        let permit = Permit { limit: self.clone(), bytes, has_succeeded: false };
         (used == 0 || used + bytes <= self.max_bytes).then_some(permit)
     }
 
@@ -143,11 +133,7 @@ impl Limit {
         let succeeded = self.succeeded.load(Ordering::Relaxed);
         let failed = self.failed.load(Ordering::Relaxed);
         let requested = self.requested.load(Ordering::Relaxed);
-        RequestCounts {
-            pending: requested.saturating_sub(succeeded + failed),
-            succeeded,
-            failed,
-        }
+        RequestCounts { pending: requested.saturating_sub(succeeded + failed), succeeded, failed }
     }
 
     /// Records that no item will ever be processed again.
@@ -185,11 +171,7 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let limit = &self.limit;
         limit.used.fetch_sub(self.bytes, Ordering::Relaxed);
-        let count = if self.has_succeeded {
-            &limit.succeeded
-        } else {
-            &limit.failed
-        };
+        let count = if self.has_succeeded { &limit.succeeded } else { &limit.failed };
         count.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -209,19 +191,14 @@ mod tests {
         assert!(limit.acquire(0).is_none());
         drop(oversized);
         let permits = [1, 2, 1, 0].map(|bytes| limit.acquire(bytes));
-        assert_eq!(
-            permits.map(|permit| permit.is_some()),
-            [true, false, true, false]
-        );
+        assert_eq!(permits.map(|permit| permit.is_some()), [true, false, true, false]);
     }
 
     #[test]
     fn close_wakes_consumer_and_keeps_pending_items() {
         let mut env = WorkerEnv::new();
         let (sender, mut receiver) = channel::<u8>();
-        env.workers
-            .spawn(TaskKind::Log, async move || _ = receiver.ready().await)
-            .unwrap();
+        env.workers.spawn(TaskKind::Log, async move || _ = receiver.ready().await).unwrap();
         env.tasks.run();
         assert_eq!(env.tasks.kinds(), [TaskKind::Log]);
         sender.close();

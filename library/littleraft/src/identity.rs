@@ -12,13 +12,8 @@ pub fn token_hash(token: &str) -> u64 {
 /// Returns the hash of a token and the initial members. It does not depend on their order, or on
 /// the spelling of their addresses.
 pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
-    let normalize = |member: &Member| {
-        (
-            member.id,
-            canonical_address(&member.address),
-            member.witness,
-        )
-    };
+    let normalize =
+        |member: &Member| (member.id, canonical_address(&member.address), member.witness);
     let mut members: Vec<_> = initial_members.iter().map(normalize).collect();
     members.sort();
     hash(&(token_hash, members).to_bytes())
@@ -30,10 +25,7 @@ pub(crate) fn address_hash(address: &str) -> u64 {
 }
 
 pub(crate) fn address_hashes(members: &[Member]) -> Vec<u64> {
-    members
-        .iter()
-        .map(|member| address_hash(&member.address))
-        .collect()
+    members.iter().map(|member| address_hash(&member.address)).collect()
 }
 
 /// Returns whether no other host can reach `address`. A plain name, without a port or a domain, is
@@ -55,18 +47,13 @@ pub(crate) fn canonical_address(address: &str) -> String {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         return literal.to_string();
     }
-    let Some((host, Ok(port))) = address
-        .rsplit_once(':')
-        .map(|(host, port)| (host, port.parse::<u16>()))
+    let Some((host, Ok(port))) =
+        address.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>()))
     else {
         return address.to_owned();
     };
     let host = host.strip_suffix('.').unwrap_or(host).to_lowercase();
-    let host = if host == "localhost" {
-        "127.0.0.1"
-    } else {
-        &host
-    };
+    let host = if host == "localhost" { "127.0.0.1" } else { &host };
     format!("{host}:{port}")
 }
 
@@ -117,10 +104,8 @@ mod tests {
     #[test]
     fn settings_hash_ignores_only_order_and_spelling() {
         let hash = |token, second| settings_hash(token, &[Member::voter(1, "One:1"), second]);
-        let expected = settings_hash(
-            7,
-            &[Member::voter(2, "localhost:2"), Member::voter(1, "one:1")],
-        );
+        let expected =
+            settings_hash(7, &[Member::voter(2, "localhost:2"), Member::voter(1, "one:1")]);
         assert_eq!(hash(7, Member::voter(2, "127.0.0.1:2")), expected);
         assert_ne!(hash(8, Member::voter(2, "127.0.0.1:2")), expected);
         assert_ne!(hash(7, Member::voter(2, "127.0.0.1:3")), expected);

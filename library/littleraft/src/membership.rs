@@ -237,9 +237,7 @@ impl MemberChange {
                 _ => continue,
             };
             if has_hosts && !is_host_and_port(address) {
-                return invalid(&format!(
-                    "the address {address:?} is invalid; expected host:port"
-                ));
+                return invalid(&format!("the address {address:?} is invalid; expected host:port"));
             }
         }
         Ok(())

@@ -41,12 +41,7 @@ impl Handler for Player {
 }
 
 fn player(peer: String, done: Option<mpsc::SyncSender<()>>) -> Arc<Player> {
-    Arc::new(Player {
-        tcp: OnceLock::new(),
-        peer,
-        done,
-        remaining: 0.into(),
-    })
+    Arc::new(Player { tcp: OnceLock::new(), peer, done, remaining: 0.into() })
 }
 
 fn raw_pair() -> Result<TcpStream, Box<dyn Error>> {
@@ -79,10 +74,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let tcp = listener.start(player.clone())?;
         let _ = player.tcp.set(tcp);
     }
-    let forward = Forward {
-        number: 1,
-        proposal: Proposal::command(0, vec![7; 64].into()),
-    };
+    let forward = Forward { number: 1, proposal: Proposal::command(0, vec![7; 64].into()) };
     let message = Message {
         cluster: 1,
         from: MemberId::new(1, 1),
@@ -103,21 +95,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         raw_times.push(start.elapsed());
         players[0].remaining.store(TRIPS, Ordering::Relaxed);
         let start = Instant::now();
-        players[0]
-            .tcp
-            .get()
-            .ok_or("not started")?
-            .send(&players[0].peer, &message);
+        players[0].tcp.get().ok_or("not started")?.send(&players[0].peer, &message);
         is_done.recv_timeout(Duration::from_secs(30))?;
         message_times.push(start.elapsed());
     }
     let raw = median(raw_times);
     let message = median(message_times);
     println!("raw 64 bytes:    {raw:.2} us per round trip");
-    println!(
-        "64-byte message: {message:.2} us per round trip, {:.2} times raw",
-        message / raw
-    );
+    println!("64-byte message: {message:.2} us per round trip, {:.2} times raw", message / raw);
     for player in &players {
         player.tcp.get().ok_or("not started")?.stop();
     }

@@ -52,11 +52,7 @@ impl fmt::Display for Rejection {
             Side::Accepting => "from",
             Side::Dialing => "to",
         };
-        write!(
-            f,
-            "connection {direction} {}: {}",
-            self.address, self.reason
-        )
+        write!(f, "connection {direction} {}: {}", self.address, self.reason)
     }
 }
 

@@ -28,12 +28,7 @@ pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, R
 
 /// Encodes a dialer's greeting.
 pub fn greeting(endpoint: u64) -> Bytes {
-    Greeting {
-        endpoint,
-        class: MessageClass::Urgent,
-        address_hash: 0,
-    }
-    .encode()
+    Greeting { endpoint, class: MessageClass::Urgent, address_hash: 0 }.encode()
 }
 
 /// Decodes a greeting and returns the dialer's endpoint ID.

@@ -31,10 +31,8 @@ pub(crate) fn read_reply(channel: &mut impl Read) -> Result<HandshakeReply, Fail
 
 /// Like `read_exact`, but reports a closed connection in terms that an operator recognizes.
 fn fill(channel: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
-    channel
-        .read_exact(buffer)
-        .map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof => ErrorKind::ConnectionReset.into(),
-            _ => error,
-        })
+    channel.read_exact(buffer).map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof => ErrorKind::ConnectionReset.into(),
+        _ => error,
+    })
 }

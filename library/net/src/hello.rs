@@ -63,11 +63,7 @@ impl Greeting {
             2 => MessageClass::Snapshot,
             _ => return Err(Reason::Foreign),
         };
-        Ok(Self {
-            endpoint,
-            class,
-            address_hash: body.get_u32_le(),
-        })
+        Ok(Self { endpoint, class, address_hash: body.get_u32_le() })
     }
 }
 
@@ -106,10 +102,7 @@ pub(crate) fn check_version(theirs: u16) -> Result<(), Reason> {
     if theirs == WIRE_VERSION {
         Ok(())
     } else {
-        Err(Reason::VersionMismatch {
-            ours: WIRE_VERSION,
-            theirs,
-        })
+        Err(Reason::VersionMismatch { ours: WIRE_VERSION, theirs })
     }
 }
 
@@ -125,10 +118,7 @@ pub(crate) fn decode_answer_header(header: [u8; HEADER_BYTES]) -> Result<(u16, u
 
 /// Verifies and strips the checksum at the end of `rest`, and returns the body.
 pub(crate) fn check_body(header: [u8; HEADER_BYTES], mut rest: Vec<u8>) -> Result<Bytes, Reason> {
-    let body = rest
-        .len()
-        .checked_sub(CHECKSUM_BYTES)
-        .ok_or(Reason::Foreign)?;
+    let body = rest.len().checked_sub(CHECKSUM_BYTES).ok_or(Reason::Foreign)?;
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&header), &rest[..body]);
     if rest[body..] != checksum.to_le_bytes() {
         return Err(Reason::Corrupt("checksum mismatch in the handshake"));
@@ -170,11 +160,7 @@ mod tests {
 
     #[test]
     fn appended_fields_are_ignored() {
-        let greeting = Greeting {
-            endpoint: 7,
-            class: MessageClass::Bulk,
-            address_hash: 8,
-        };
+        let greeting = Greeting { endpoint: 7, class: MessageClass::Bulk, address_hash: 8 };
         let body = extended_body(&greeting.encode());
         assert_eq!(Greeting::decode(body), Ok(greeting));
 

@@ -29,11 +29,7 @@ pub(crate) struct Keepalive {
 impl Keepalive {
     pub(crate) fn new(timeout: Duration) -> Self {
         let interval = timeout / KEEPALIVES;
-        Self {
-            interval,
-            next: Instant::now() + interval,
-            unanswered: 0,
-        }
+        Self { interval, next: Instant::now() + interval, unanswered: 0 }
     }
 
     /// Reads the acceptor's acknowledgments, and sends a keepalive if one is due. Returns the time

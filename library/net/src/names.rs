@@ -28,11 +28,7 @@ pub(crate) struct NameCheck {
 
 impl NameCheck {
     pub(crate) fn new() -> Self {
-        Self {
-            interval: INTERVAL_MIN,
-            started_at: Instant::now(),
-            lookup: None,
-        }
+        Self { interval: INTERVAL_MIN, started_at: Instant::now(), lookup: None }
     }
 
     /// Starts a lookup if one is due, and returns the connection that replaces the one to

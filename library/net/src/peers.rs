@@ -75,9 +75,7 @@ impl Shared {
     /// Lets all disconnected links skip their backoff, because an endpoint has started or stopped.
     pub(crate) fn dial_now(&self) {
         let peers = self.peers.read();
-        peers
-            .values()
-            .for_each(|peer| peer.for_each_link(Link::dial_now));
+        peers.values().for_each(|peer| peer.for_each_link(Link::dial_now));
     }
 
     fn add_peer(&self, address: &str) -> io::Result<()> {
@@ -104,9 +102,7 @@ impl Shared {
             return Ok(());
         }
         let thread_link = Arc::clone(link);
-        self.spawn("little-raft-write", move |shared| {
-            writer::run(&thread_link, shared)
-        })
-        .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))
+        self.spawn("little-raft-write", move |shared| writer::run(&thread_link, shared))
+            .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))
     }
 }

@@ -18,10 +18,7 @@ fn application_selects_the_provider() {
         assert!(error.contains("enable the `tls-ring` feature"), "{error}");
     }
 
-    let unusable = CryptoProvider {
-        cipher_suites: Vec::new(),
-        ..ring::default_provider()
-    };
+    let unusable = CryptoProvider { cipher_suites: Vec::new(), ..ring::default_provider() };
     unusable.install_default().unwrap();
     let error = tls.check().unwrap_err().to_string();
     assert!(error.contains("no usable cipher suites"), "{error}");

@@ -28,12 +28,7 @@ fn message_and_reply_are_delivered() {
 #[test]
 fn message_without_cluster_or_recipient_is_delivered() {
     let (one, two) = pair(Options::default());
-    let message = Message {
-        cluster: 0,
-        to: MemberId::new(0, 0),
-        term: 0,
-        ..read(1, 2, 1)
-    };
+    let message = Message { cluster: 0, to: MemberId::new(0, 0), term: 0, ..read(1, 2, 1) };
     one.send(&two.address, message.clone());
     assert_eq!(two.recorder.wait_messages(1), [message]);
 }
@@ -50,10 +45,7 @@ fn names_are_resolved() {
 fn per_thread_order_is_preserved_under_load() {
     const THREADS: u64 = 8;
     const EACH: u64 = 2000;
-    let options = Options {
-        max_queue_bytes: 1 << 30,
-        ..Options::default()
-    };
+    let options = Options { max_queue_bytes: 1 << 30, ..Options::default() };
     let (one, two) = pair(options);
     let senders: Vec<_> = (0..THREADS)
         .map(|thread| {
@@ -68,15 +60,10 @@ fn per_thread_order_is_preserved_under_load() {
             })
         })
         .collect();
-    senders
-        .into_iter()
-        .for_each(|sender| sender.join().unwrap());
+    senders.into_iter().for_each(|sender| sender.join().unwrap());
     let all = two.recorder.wait_messages((THREADS * EACH) as usize);
     for thread in 0..THREADS {
-        let numbers = all
-            .iter()
-            .map(number)
-            .filter(|number| number / EACH == thread);
+        let numbers = all.iter().map(number).filter(|number| number / EACH == thread);
         assert!(numbers.eq(thread * EACH..(thread + 1) * EACH));
     }
 }
@@ -84,10 +71,7 @@ fn per_thread_order_is_preserved_under_load() {
 #[test]
 fn large_messages_arrive_intact() {
     let (one, two) = pair(Options::default());
-    for (number, size) in [1 << 10, 16 << 10, 64 << 10, 1 << 20, 16 << 20]
-        .into_iter()
-        .enumerate()
-    {
+    for (number, size) in [1 << 10, 16 << 10, 64 << 10, 1 << 20, 16 << 20].into_iter().enumerate() {
         let payload: Bytes = (0..size).map(|at: usize| ((at * 31) >> 3) as u8).collect();
         let sent = append(1, 2, number as u64, payload);
         one.send(&two.address, sent.clone());
@@ -98,10 +82,7 @@ fn large_messages_arrive_intact() {
 
 #[test]
 fn oversized_message_is_dropped_and_reported() {
-    let (one, two) = pair(Options {
-        max_frame_bytes: 1000,
-        ..Options::default()
-    });
+    let (one, two) = pair(Options { max_frame_bytes: 1000, ..Options::default() });
     one.send(&two.address, append(1, 2, 1, vec![0; 2000].into()));
     one.recorder.wait_rejection("exceeds the limit of 1000");
     one.send(&two.address, read(1, 2, 2));
@@ -165,10 +146,7 @@ fn unused_address_is_no_longer_dialed() {
         ..Options::default()
     }));
     let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
-    one.send(
-        &silent_peer.local_addr().unwrap().to_string(),
-        read(1, 2, 1),
-    );
+    one.send(&silent_peer.local_addr().unwrap().to_string(), read(1, 2, 1));
     // Only stopping the link ends this dial.
     let (mut stream, _) = silent_peer.accept().unwrap();
     io::copy(&mut stream, &mut io::sink()).unwrap();
@@ -176,10 +154,7 @@ fn unused_address_is_no_longer_dialed() {
 
 #[test]
 fn number_of_addresses_is_bounded() {
-    let one = start(listen_with(Options {
-        max_peers: 1,
-        ..Options::default()
-    }));
+    let one = start(listen_with(Options { max_peers: 1, ..Options::default() }));
     one.send("127.0.0.1:1", read(1, 2, 1));
     one.send("127.0.0.1:2", read(1, 3, 1));
     one.wait_unreachable("too many peers", 1);
@@ -190,12 +165,7 @@ fn port_in_use_is_reported() {
     let one = listen();
     let error = Tcp::bind(&address(&one), Options::default()).unwrap_err();
     assert!(matches!(error, BindError::InUse { .. }));
-    assert!(
-        error
-            .to_string()
-            .contains("the port is in use; stop the process"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("the port is in use; stop the process"), "{error}");
     let error = Tcp::bind("not an address", Options::default()).unwrap_err();
     assert!(matches!(error, BindError::Address { .. }));
 }
@@ -216,10 +186,7 @@ fn stop_joins_all_threads_promptly() {
     // One connection stalls in its handshake, and one peer never responds to the greeting.
     let _silent = TcpStream::connect(&two.address).unwrap();
     let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
-    two.send(
-        &silent_peer.local_addr().unwrap().to_string(),
-        read(2, 3, 1),
-    );
+    two.send(&silent_peer.local_addr().unwrap().to_string(), read(2, 3, 1));
     let (mut greeted, _) = silent_peer.accept().unwrap();
     greeted.read_exact(&mut [0]).unwrap();
     two.tcp.stop();
@@ -275,11 +242,8 @@ fn assert_urgent_overtakes(large: impl Fn(u64, Bytes) -> Message) {
         }
         fn unreachable(&self, _: &str, _: &io::Error) {}
     }
-    let options = Options {
-        max_queue_bytes: 200 << 20,
-        stall_timeout: NEVER,
-        ..Options::default()
-    };
+    let options =
+        Options { max_queue_bytes: 200 << 20, stall_timeout: NEVER, ..Options::default() };
     let one = listen_with(options);
     let two = listen();
     let recorder = Arc::new(Recorder::default());

@@ -42,11 +42,7 @@ fn pair_with_proxy() -> (Endpoint, Endpoint, Arc<AtomicUsize>) {
 /// Forwards data in both directions.
 fn bridge(client: &TcpStream, server: &TcpStream, epoch: &Arc<AtomicUsize>) {
     for (from, to) in [(client, server), (server, client)] {
-        forward(
-            from.try_clone().unwrap(),
-            to.try_clone().unwrap(),
-            epoch.clone(),
-        );
+        forward(from.try_clone().unwrap(), to.try_clone().unwrap(), epoch.clone());
     }
 }
 
@@ -93,10 +89,7 @@ fn slow_and_idle_connections_are_kept() {
 
 #[test]
 fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
-    let (one, two) = pair(Options {
-        idle_timeout: NEVER,
-        ..Options::default()
-    });
+    let (one, two) = pair(Options { idle_timeout: NEVER, ..Options::default() });
     two.send(&one.address, read(2, 1, 1));
     one.recorder.wait_messages(1);
     // This proxy refuses connections once it has forwarded the first two.
@@ -121,9 +114,7 @@ fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
     one.wait_unreachable("refused", 8);
     assert_eq!(one.recorder.with(|record| record.crashed.len()), 0);
     drop(two);
-    let crashed = one
-        .recorder
-        .wait("a crash", |record| record.crashed.first().cloned());
+    let crashed = one.recorder.wait("a crash", |record| record.crashed.first().cloned());
     assert_eq!(crashed, address);
 }
 

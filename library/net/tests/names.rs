@@ -39,11 +39,7 @@ fn await_lookups(name: &str) {
 }
 
 fn endpoint() -> Endpoint {
-    start(listen_with(Options {
-        resolve,
-        idle_timeout: NEVER,
-        ..Options::default()
-    }))
+    start(listen_with(Options { resolve, idle_timeout: NEVER, ..Options::default() }))
 }
 
 /// Waits until both links to `name` are connected to `recipient`.
@@ -57,9 +53,7 @@ fn connect(sender: &Endpoint, name: &str, recipient: &Endpoint) {
 fn repeat_until_received(sender: &Endpoint, name: &str, message: &Message, recipient: &Endpoint) {
     until("the message arrives", || {
         sender.send(name, message.clone());
-        recipient
-            .recorder
-            .with(|record| record.messages.contains(message))
+        recipient.recorder.with(|record| record.messages.contains(message))
     });
 }
 
@@ -92,10 +86,7 @@ fn connection_is_kept_without_a_better_record() {
         publish(name, records);
     }
     changes.iter().for_each(|(name, _)| await_lookups(name));
-    assert_eq!(
-        sender.recorder.with(|record| record.unreachable.clone()),
-        []
-    );
+    assert_eq!(sender.recorder.with(|record| record.unreachable.clone()), []);
 }
 
 #[test]
@@ -103,10 +94,7 @@ fn joiner_tries_every_host_of_a_name() {
     let joiner = endpoint();
     let other_joiner = endpoint();
     let member = endpoint();
-    publish(
-        "service:1",
-        &[&joiner.address, &other_joiner.address, &member.address],
-    );
+    publish("service:1", &[&joiner.address, &other_joiner.address, &member.address]);
     let request = JoinRequest {
         address: joiner.address.clone(),
         witness: false,
@@ -129,8 +117,5 @@ fn two_names_of_one_peer_keep_their_connections() {
         connect(&sender, name, &peer);
     }
     await_lookups("first:1");
-    assert_eq!(
-        sender.recorder.with(|record| record.unreachable.clone()),
-        []
-    );
+    assert_eq!(sender.recorder.with(|record| record.unreachable.clone()), []);
 }

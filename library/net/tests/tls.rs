@@ -54,21 +54,13 @@ fn invalid_certificate_is_reported_on_both_sides() {
     let theirs = Authority::new(&dir.path().join("theirs"));
     let good = tls(&ours.issue("good"), &ours);
     let cases = [
-        (
-            None,
-            "enable TLS on all replicas or on none",
-            "not a Little Raft handshake",
-        ),
+        (None, "enable TLS on all replicas or on none", "not a Little Raft handshake"),
         (
             tls(&ours.issue_until("old", 2020), &ours),
             "certificate expired",
             "see its log for why it rejected",
         ),
-        (
-            tls(&ours.own(), &ours),
-            "must not be a CA",
-            "see its log for why it rejected",
-        ),
+        (tls(&ours.own(), &ours), "must not be a CA", "see its log for why it rejected"),
         (
             tls(&theirs.issue("foreign"), &ours),
             "a CA that this replica trusts",
@@ -93,10 +85,7 @@ fn certificate_must_be_valid_for_the_dialed_host() {
     let elsewhere = authority.issue_with("elsewhere", |params| {
         params.subject_alt_names.truncate(1);
     });
-    let (one, two) = pair(
-        tls(&authority.issue("one"), &authority),
-        tls(&elsewhere, &authority),
-    );
+    let (one, two) = pair(tls(&authority.issue("one"), &authority), tls(&elsewhere, &authority));
     one.send(&two.address, read(1, 2, 1));
     one.recorder.wait_rejection("not valid for name");
 }
@@ -106,10 +95,7 @@ fn custom_configuration_must_authenticate_clients() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path());
     let own = authority.issue("own");
-    let (one, two) = pair(
-        tls(&own, &authority),
-        Some(without_client_auth(&own, &authority)),
-    );
+    let (one, two) = pair(tls(&own, &authority), Some(without_client_auth(&own, &authority)));
     two.send(&one.address, read(2, 1, 1));
     one.recorder.wait_messages(1);
     one.send(&two.address, read(1, 2, 1));
@@ -144,10 +130,7 @@ fn rotated_certificates_apply_to_new_connections() {
     let own = before.issue("own");
     let one = listen().secured_by(tls(&own, &before));
     let one = start(one);
-    let (old, new) = pair(
-        tls(&before.issue("old"), &before),
-        tls(&after.issue("new"), &after),
-    );
+    let (old, new) = pair(tls(&before.issue("old"), &before), tls(&after.issue("new"), &after));
     old.send(&one.address, read(2, 1, 1));
     one.recorder.wait_messages(1);
     new.send(&one.address, read(3, 1, 2));
@@ -158,8 +141,7 @@ fn rotated_certificates_apply_to_new_connections() {
     fs::copy(after.certificate(), before.certificate()).unwrap();
     until("the new peer's message arrives", || {
         new.send(&one.address, read(3, 1, 3));
-        one.recorder
-            .with(|record| record.messages.contains(&read(3, 1, 3)))
+        one.recorder.with(|record| record.messages.contains(&read(3, 1, 3)))
     });
 }
 

@@ -49,9 +49,7 @@ fn connect_and_greet(to: &Endpoint) -> TcpStream {
 
 fn connect_as(endpoint: u64, to: &Endpoint) -> TcpStream {
     let mut stream = TcpStream::connect(&to.address).unwrap();
-    stream
-        .write_all(&greeting_from(endpoint, WIRE_VERSION))
-        .unwrap();
+    stream.write_all(&greeting_from(endpoint, WIRE_VERSION)).unwrap();
     assert_accepted(&mut stream);
     stream
 }
@@ -85,16 +83,10 @@ fn start_hosts() -> Hosts {
 }
 
 fn start_hosts_with(change: fn(&mut Options)) -> Hosts {
-    let mut options = Options {
-        max_frame_bytes: 1 << 20,
-        idle_timeout: NEVER,
-        ..Options::default()
-    };
+    let mut options =
+        Options { max_frame_bytes: 1 << 20, idle_timeout: NEVER, ..Options::default() };
     change(&mut options);
-    Hosts {
-        target: start(listen_with(options)),
-        peer: start(listen()),
-    }
+    Hosts { target: start(listen_with(options)), peer: start(listen()) }
 }
 
 fn assert_still_works(Hosts { target, peer }: &Hosts) {
@@ -102,15 +94,10 @@ fn assert_still_works(Hosts { target, peer }: &Hosts) {
     // A message can be lost if its handshake times out.
     until("a valid message arrives", || {
         peer.send(&target.address, valid.clone());
-        target
-            .recorder
-            .with(|record| record.messages.contains(&valid))
+        target.recorder.with(|record| record.messages.contains(&valid))
     });
     let messages = target.recorder.with(|record| record.messages.clone());
-    assert!(
-        messages.iter().all(|message| *message == valid),
-        "{messages:?}"
-    );
+    assert!(messages.iter().all(|message| *message == valid), "{messages:?}");
 }
 
 #[test]
@@ -128,10 +115,7 @@ fn garbage_greeting_closes_connection() {
     let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     assert_closes(stream);
-    hosts
-        .target
-        .recorder
-        .wait_rejection("not a Little Raft handshake");
+    hosts.target.recorder.wait_rejection("not a Little Raft handshake");
     assert_still_works(&hosts);
 }
 
@@ -141,10 +125,9 @@ fn oversized_or_corrupt_greeting_is_rejected() {
     long[6..8].copy_from_slice(&60_000_u16.to_le_bytes());
     let mut flipped = greeting(WIRE_VERSION);
     flipped[10] ^= 1;
-    for (bytes, text) in [
-        (long, "not a Little Raft handshake"),
-        (flipped, "checksum mismatch in the handshake"),
-    ] {
+    for (bytes, text) in
+        [(long, "not a Little Raft handshake"), (flipped, "checksum mismatch in the handshake")]
+    {
         let hosts = start_hosts();
         let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
         stream.write_all(&bytes).unwrap();
@@ -181,19 +164,13 @@ fn partial_greeting_and_frame_time_out() {
     let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
     stream.write_all(&greeting(WIRE_VERSION)[..12]).unwrap();
     assert_closes(stream);
-    hosts
-        .target
-        .recorder
-        .wait_rejection("not completed in time");
+    hosts.target.recorder.wait_rejection("not completed in time");
     assert_still_works(&hosts);
     let hosts = start_hosts_with(|options| options.frame_timeout = SHORT);
     let mut stream = connect_and_greet(&hosts.target);
     stream.write_all(&frame(&[0; 900_000])[..30]).unwrap();
     assert_closes(stream);
-    hosts
-        .target
-        .recorder
-        .wait_rejection("waiting for the rest of a message");
+    hosts.target.recorder.wait_rejection("waiting for the rest of a message");
     assert_still_works(&hosts);
 }
 
@@ -202,10 +179,7 @@ fn slow_sender_times_out() {
     let handshakes = start_hosts_with(|options| options.handshake_timeout = SHORT);
     let frames = start_hosts_with(|options| options.frame_timeout = SHORT);
     for (mut stream, bytes) in [
-        (
-            TcpStream::connect(&handshakes.target.address).unwrap(),
-            greeting(WIRE_VERSION),
-        ),
+        (TcpStream::connect(&handshakes.target.address).unwrap(), greeting(WIRE_VERSION)),
         (connect_and_greet(&frames.target), frame(&[0; 500])),
         (connect_as(2, &frames.target), frame(&[0; 500_000])),
     ] {
@@ -231,13 +205,9 @@ fn concurrent_handshakes_are_limited() {
     hosts.target.recorder.wait_rejection("too many connections");
 
     // The limit affects neither established connections nor the handshakes within it.
-    established
-        .write_all(&frame(&read(3, 2, 99).to_bytes()))
-        .unwrap();
+    established.write_all(&frame(&read(3, 2, 99).to_bytes())).unwrap();
     hosts.target.recorder.wait_messages(1);
-    silent[63]
-        .write_all(&greeting_from(2, WIRE_VERSION))
-        .unwrap();
+    silent[63].write_all(&greeting_from(2, WIRE_VERSION)).unwrap();
     assert_accepted(&mut silent[63]);
     connect_as(3, &hosts.target);
 }
@@ -248,9 +218,7 @@ fn connections_are_limited() {
     let mut open = [1, 2, 3].map(|endpoint| connect_as(endpoint, &hosts.target));
     assert_closes(TcpStream::connect(&hosts.target.address).unwrap());
     hosts.target.recorder.wait_rejection("too many connections");
-    open[0]
-        .write_all(&frame(&read(1, 2, 1).to_bytes()))
-        .unwrap();
+    open[0].write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
     hosts.target.recorder.wait_messages(1);
 }
 
@@ -269,10 +237,7 @@ fn new_connection_replaces_only_that_of_the_same_dialer() {
 /// The dialer's host may have failed without closing the connection.
 #[test]
 fn silent_connection_is_closed() {
-    let target = start(listen_with(Options {
-        idle_timeout: SHORT,
-        ..Options::default()
-    }));
+    let target = start(listen_with(Options { idle_timeout: SHORT, ..Options::default() }));
     assert_closes(connect_and_greet(&target));
 }
 
@@ -285,10 +250,8 @@ fn other_wire_version_is_rejected_with_reason() {
     stream.read_to_end(&mut response).unwrap();
     assert_eq!((&response[..4], response[8]), (&b"LRan"[..], 1));
     let text = String::from_utf8_lossy(&response[9..response.len() - 4]).into_owned();
-    let expected = format!(
-        "wire version {}, but this replica uses {WIRE_VERSION}",
-        WIRE_VERSION + 1
-    );
+    let expected =
+        format!("wire version {}, but this replica uses {WIRE_VERSION}", WIRE_VERSION + 1);
     assert!(text.contains(&expected), "{text}");
     hosts.target.recorder.wait_rejection(&expected);
 }

@@ -51,11 +51,7 @@ mod unix {
             let top = missing.map_or_else(|| dir.canonicalize().ok(), |top| Some(top.into()))?;
             let mut member_file = dir.into_os_string();
             member_file.push(".member");
-            (owner.uid() != 0).then(|| Self {
-                top,
-                member_file: member_file.into(),
-                owner,
-            })
+            (owner.uid() != 0).then(|| Self { top, member_file: member_file.into(), owner })
         }
 
         pub fn restore_owner(&self) -> io::Result<()> {

@@ -35,12 +35,7 @@ impl Recovery {
     /// Confirms that entries stored only on the lost members may be lost, and that uncommitted
     /// entries may be applied. Permanently stop all other members first.
     pub fn accept_data_loss() -> Self {
-        Self {
-            machine_at: None,
-            applied_index: 0,
-            first_command: None,
-            cluster_id: None,
-        }
+        Self { machine_at: None, applied_index: 0, first_command: None, cluster_id: None }
     }
 
     /// Checks the durable state machine of the survivor too. The recovery is rejected if the
@@ -184,11 +179,7 @@ littleraft_core::impl_debug!(RecoveryEnv { wall, random });
 
 impl RecoveryEnv {
     pub(crate) fn real() -> Self {
-        Self {
-            disk: Arc::new(RealDisk),
-            wall: RealHost.now().wall,
-            random: RealHost.random(),
-        }
+        Self { disk: Arc::new(RealDisk), wall: RealHost.now().wall, random: RealHost.random() }
     }
 }
 
@@ -239,9 +230,7 @@ impl LockedDirectory {
         let identity = log.identity();
         let restored = log.restored().clone();
         let snapshot = newest_snapshot(&log.snapshots(), &restored)?;
-        let ahead = snapshot
-            .clone()
-            .filter(|base| is_ahead(&restored, base.position));
+        let ahead = snapshot.clone().filter(|base| is_ahead(&restored, base.position));
         let membership = match &ahead {
             Some(base) => base.membership.clone(),
             None => newest_membership(&restored),
@@ -256,32 +245,21 @@ impl LockedDirectory {
             cluster: identity.cluster,
             term: restored.hard_state.current_term.max(last.term),
             last,
-            committed: restored
-                .hard_state
-                .commit_index
-                .clamp(base.index, last.index),
+            committed: restored.hard_state.commit_index.clamp(base.index, last.index),
             snapshot: snapshot.map(|base| base.position),
             membership,
             is_torn: log.torn().is_some(),
         };
-        Ok(Self {
-            env,
-            dir,
-            log,
-            restored,
-            ahead,
-            survivor,
-        })
+        Ok(Self { env, dir, log, restored, ahead, survivor })
     }
 
     fn own_member(&self) -> Result<Member, RecoverError> {
         let id = self.survivor.replica;
         let membership = &self.survivor.membership;
         match membership.member(id) {
-            Some(member) if member.witness => Err(RecoverError::Witness {
-                replica: id,
-                dir: self.dir.clone(),
-            }),
+            Some(member) if member.witness => {
+                Err(RecoverError::Witness { replica: id, dir: self.dir.clone() })
+            }
             Some(member) => Ok(Member {
                 directory_id: Some(self.log.identity().directory_id),
                 replacement: None,
@@ -291,10 +269,7 @@ impl LockedDirectory {
                 replaces: None,
                 ..member.clone()
             }),
-            None => Err(RecoverError::NotAMember {
-                replica: id,
-                dir: self.dir.clone(),
-            }),
+            None => Err(RecoverError::NotAMember { replica: id, dir: self.dir.clone() }),
         }
     }
 
@@ -313,11 +288,7 @@ impl LockedDirectory {
         }
         // The earlier recovery may have been killed before it synced its append.
         self.log.open()?.checkpoint()?;
-        Ok(Recovered {
-            cluster: survivor.cluster,
-            survivor,
-            member,
-        })
+        Ok(Recovered { cluster: survivor.cluster, survivor, member })
     }
 
     /// Checks that the state machine's position is consistent with the log, as startup would. This
@@ -338,11 +309,7 @@ impl LockedDirectory {
         match recovery.machine_at {
             _ if applied > last.index => Err(RecoverError::StateMachineAhead { applied, last }),
             Some(at) if !is_in_log(at) && !is_replaced(at) => {
-                Err(RecoverError::StateMachineMismatch {
-                    machine_at: at,
-                    begins_at,
-                    last,
-                })
+                Err(RecoverError::StateMachineMismatch { machine_at: at, begins_at, last })
             }
             _ => Ok(()),
         }
@@ -364,16 +331,9 @@ impl LockedDirectory {
             ..self.survivor.membership
         };
         let write = self.recovery_write(&membership, recovery);
-        let identity = Identity {
-            cluster,
-            ..self.log.identity()
-        };
+        let identity = Identity { cluster, ..self.log.identity() };
         self.log.open()?.set_identity(&identity, &[&write])?;
-        Ok(Recovered {
-            survivor: self.survivor,
-            cluster,
-            member: own,
-        })
+        Ok(Recovered { survivor: self.survivor, cluster, member: own })
     }
 
     /// Returns the write that the replica would make if it won a new term alone and committed
@@ -435,9 +395,7 @@ fn newest_snapshot(
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
     let newest_index = found.as_ref().map_or(0, |base| base.position.index);
     let positions = snapshots.list()?;
-    let has_lost_data = positions
-        .iter()
-        .any(|&at| at.index > newest_index && is_ahead(log, at));
+    let has_lost_data = positions.iter().any(|&at| at.index > newest_index && is_ahead(log, at));
     match newest.corrupt.into_iter().next() {
         Some(corruption) if has_lost_data => Err(RecoverError::Corrupt(corruption.to_string())),
         _ => Ok(found),
@@ -451,26 +409,12 @@ fn last_position(log: &Restored) -> LogId {
 
 /// Creates an entry that has no proposer.
 pub(crate) fn entry(position: LogId, kind: EntryKind, time: u64, payload: Bytes) -> Entry {
-    Entry {
-        position,
-        proposal: 0,
-        kind,
-        time,
-        checksum: crc32c::crc32c(&payload),
-        payload,
-    }
+    Entry { position, proposal: 0, kind, time, checksum: crc32c::crc32c(&payload), payload }
 }
 
 impl fmt::Display for Survivor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            replica,
-            cluster,
-            term,
-            last,
-            committed,
-            ..
-        } = self;
+        let Self { replica, cluster, term, last, committed, .. } = self;
         write!(
             f,
             "replica {replica} of cluster {cluster:016x}: the log ends at {last}, the commit \

@@ -52,9 +52,7 @@ impl Restoration {
         let members = members.into_iter();
         Self {
             replica: replica.into(),
-            members: members
-                .map(|(id, address)| Member::voter(id, address))
-                .collect(),
+            members: members.map(|(id, address)| Member::voter(id, address)).collect(),
             token_hash: token_hash(""),
             state: state.to_string(),
             first_command: None,
@@ -119,13 +117,7 @@ impl Restoration {
 
     /// Returns a hash of everything that must be equal on all restored members.
     fn settings_hash(&self) -> u64 {
-        let Self {
-            token_hash: token,
-            state,
-            begin,
-            cluster_id,
-            ..
-        } = self;
+        let Self { token_hash: token, state, begin, cluster_id, .. } = self;
         let command = crc32c::crc32c(self.first_command.as_deref().unwrap_or_default());
         let backup =
             format!("{token}, restored from {state}-{command:x} at {begin} as {cluster_id:?}");
@@ -244,9 +236,7 @@ fn stage_view(
         let staging =
             thread::Builder::new().spawn_scoped(scope, || stage(stager, position, reader))?;
         let written = view.write_to(&mut io::BufWriter::new(writer));
-        let staged = staging
-            .join()
-            .unwrap_or_else(|panic| panic::resume_unwind(panic));
+        let staged = staging.join().unwrap_or_else(|panic| panic::resume_unwind(panic));
         match written {
             // A broken pipe only means that the stager has failed.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
@@ -262,11 +252,7 @@ fn create_storage(
     restoration: &Restoration,
 ) -> Result<Storage, RecoverError> {
     let replica = restoration.replica;
-    if !restoration
-        .members
-        .iter()
-        .any(|member| member.id == replica)
-    {
+    if !restoration.members.iter().any(|member| member.id == replica) {
         let dir = dir.into();
         return Err(RecoverError::NotAMember { replica, dir });
     }
@@ -276,15 +262,6 @@ fn create_storage(
     if device.is_some() {
         return Err(RecoverError::Exists { dir: dir.into() });
     }
-    let identity = Identity {
-        cluster: 0,
-        replica,
-        directory_id: env.random,
-    };
-    Ok(Storage::open(
-        env.disk.clone(),
-        dir,
-        Options::default(),
-        &identity,
-    )?)
+    let identity = Identity { cluster: 0, replica, directory_id: env.random };
+    Ok(Storage::open(env.disk.clone(), dir, Options::default(), &identity)?)
 }

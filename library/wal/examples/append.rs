@@ -40,11 +40,7 @@ struct Log(Wal);
 
 impl Log {
     fn open(dir: &Path) -> Result<Self, Box<dyn Error>> {
-        let identity = Identity {
-            cluster: 1,
-            replica: ReplicaId(1),
-            directory_id: 1,
-        };
+        let identity = Identity { cluster: 1, replica: ReplicaId(1), directory_id: 1 };
         let (mut wal, recovered) =
             Wal::open(Arc::new(RealDisk), dir, Options::default(), &identity)?;
         if recovered.restored.last > 0 {

@@ -195,18 +195,13 @@ pub trait DiskLock: Send + Sync {}
 
 /// Returns whether `error` means that the disk is full or the user's quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Returns whether `error` means that the process or the system has too many open files, in which
 /// case the operation had no effect.
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
-    error
-        .raw_os_error()
-        .is_some_and(|code| OUT_OF_FILES.contains(&code))
+    error.raw_os_error().is_some_and(|code| OUT_OF_FILES.contains(&code))
 }
 
 /// Returns `None` if a lookup failed because the path names nothing of the expected type.

@@ -40,11 +40,9 @@ pub(crate) fn load(dir: Dir<'_>) -> Result<Option<Identity>, Error> {
     match IdentityFile::from_record(&bytes) {
         Ok(file) => Ok(file.is_complete.then_some(file.identity)),
         // Version 0 never existed, so it means that the file was overwritten with zeros.
-        Err(InvalidRecord::Version(found @ 1..)) => Err(Error::FormatMismatch {
-            path,
-            found,
-            known: FORMAT_VERSION,
-        }),
+        Err(InvalidRecord::Version(found @ 1..)) => {
+            Err(Error::FormatMismatch { path, found, known: FORMAT_VERSION })
+        }
         Err(error) => Err(Corruption::new(path, 0, error.to_string()).into()),
     }
 }
@@ -65,9 +63,6 @@ pub(crate) fn mark_incomplete(dir: Dir<'_>, identity: &Identity) -> Result<(), I
 }
 
 fn write(dir: Dir<'_>, identity: Identity, is_complete: bool) -> Result<(), IoError> {
-    let file = IdentityFile {
-        identity,
-        is_complete,
-    };
+    let file = IdentityFile { identity, is_complete };
     dir.replace_file(NAME, &file.to_record())
 }

@@ -69,11 +69,7 @@ mod unix {
     }
 
     fn info(metadata: Metadata) -> FileInfo {
-        FileInfo {
-            device: metadata.dev(),
-            inode: metadata.ino(),
-            links: metadata.nlink(),
-        }
+        FileInfo { device: metadata.dev(), inode: metadata.ino(), links: metadata.nlink() }
     }
 }
 
@@ -129,10 +125,7 @@ mod windows {
 
     /// Opens a file or a directory.
     fn open(path: &Path, access: u32) -> io::Result<File> {
-        OpenOptions::new()
-            .access_mode(access)
-            .custom_flags(FILE_FLAG_BACKUP_SEMANTICS)
-            .open(path)
+        OpenOptions::new().access_mode(access).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
     }
 }
 

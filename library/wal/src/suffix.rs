@@ -24,8 +24,7 @@ impl Suffix {
         }
         for entry in write.entries.iter() {
             let index = entry.position.index;
-            self.entries
-                .truncate(index.saturating_sub(self.first) as usize);
+            self.entries.truncate(index.saturating_sub(self.first) as usize);
             if index == self.first + self.entries.len() as u64 {
                 self.entries.push(entry.clone());
             }

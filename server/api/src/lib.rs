@@ -56,9 +56,7 @@ pub static SCHEMA: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let kind = DescriptorPool::global().get_message_by_name("google.protobuf.FileDescriptorSet");
     let kind = kind.expect("global pool should contain FileDescriptorSet");
     let files = DynamicMessage::deserialize(kind, &mut serde_json::Deserializer::from_str(text));
-    let files = files
-        .expect("generated descriptors should be valid")
-        .encode_to_vec();
+    let files = files.expect("generated descriptors should be valid").encode_to_vec();
     DescriptorPool::decode(&files[..]).expect("generated descriptors should be valid")
 });
 

@@ -40,11 +40,7 @@ pub fn compare<R>(
 ) {
     let values = |rounds: &[R]| rounds.iter().map(pick).collect::<Vec<_>>();
     for (name, rounds) in results {
-        report.figure(
-            &format!("{what}: {name}"),
-            unit,
-            Spread::of(&values(rounds)),
-        );
+        report.figure(&format!("{what}: {name}"), unit, Spread::of(&values(rounds)));
     }
     for (name, rounds) in &results[1..] {
         let ratio = Spread::of_ratios(&values(&results[0].1), &values(rounds));
@@ -65,10 +61,7 @@ pub fn parent_dir(options: &Options) -> PathBuf {
 pub async fn connect(member: Addresses) -> Channel {
     let endpoint = Channel::from_shared(format!("http://{}", member.client));
     let endpoint = endpoint.expect("URL should be valid");
-    poll("a connection", POLL_INTERVAL, async || {
-        endpoint.connect().await.ok()
-    })
-    .await
+    poll("a connection", POLL_INTERVAL, async || endpoint.connect().await.ok()).await
 }
 
 /// Returns the key with this number. Keys sort in the order of their numbers.
@@ -78,11 +71,7 @@ pub fn key(number: usize) -> String {
 
 /// Returns a request that writes the key with this number.
 pub fn put(number: usize, value: Vec<u8>) -> PutRequest {
-    PutRequest {
-        key: key(number).into(),
-        value: value.into(),
-        ..PutRequest::default()
-    }
+    PutRequest { key: key(number).into(), value: value.into(), ..PutRequest::default() }
 }
 
 /// Writes the keys `0..keys` in concurrent transactions. All values must have the same size.
@@ -102,10 +91,7 @@ pub async fn populate(
                 let puts = (first..keys.min(first + batch)).map(|number| RequestOp {
                     request: Some(Request::RequestPut(put(number, value(number)))),
                 });
-                let txn = TxnRequest {
-                    success: puts.collect(),
-                    ..TxnRequest::default()
-                };
+                let txn = TxnRequest { success: puts.collect(), ..TxnRequest::default() };
                 client.txn(txn).await.expect("transaction should succeed");
             }
         });

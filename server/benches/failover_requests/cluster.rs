@@ -23,12 +23,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Self; 4] = [
-        Self::Killed,
-        Self::Paused,
-        Self::Partitioned,
-        Self::Transfer,
-    ];
+    pub const ALL: [Self; 4] = [Self::Killed, Self::Paused, Self::Partitioned, Self::Transfer];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -54,11 +49,7 @@ impl FaultyCluster {
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::Partitioned;
         let members: [Addresses; 3] = std::array::from_fn(|_| {
-            if has_relays {
-                Addresses::behind_relay()
-            } else {
-                Addresses::free()
-            }
+            if has_relays { Addresses::behind_relay() } else { Addresses::free() }
         });
         let cluster = Cluster::start(product, &members, parent);
         let mut relays = Relays::default();
@@ -68,11 +59,7 @@ impl FaultyCluster {
                 relays.add(addresses, pid, pids).await;
             }
         }
-        Self {
-            fault,
-            cluster,
-            relays,
-        }
+        Self { fault, cluster, relays }
     }
 
     /// Returns the clients of the two other members.
@@ -107,9 +94,7 @@ impl FaultyCluster {
         match self.fault {
             Fault::Killed => self.cluster.servers[leader].kill(),
             Fault::Paused => self.cluster.servers[leader].pause(),
-            Fault::Partitioned => self
-                .relays
-                .partition(Some(self.cluster.servers[leader].pid())),
+            Fault::Partitioned => self.relays.partition(Some(self.cluster.servers[leader].pid())),
             Fault::Transfer => {
                 let moved = self.cluster.clients[leader].move_leader(successor).await;
                 moved.expect("leadership transfer should succeed");
@@ -136,10 +121,7 @@ impl FaultyCluster {
 }
 
 async fn status(client: &Client) -> StatusResponse {
-    client
-        .status(TIMEOUT)
-        .await
-        .expect("member should be running")
+    client.status(TIMEOUT).await.expect("member should be running")
 }
 
 fn id(status: &StatusResponse) -> u64 {

@@ -69,12 +69,7 @@ async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Roun
         eprintln!("{}, {}: {round:?}", product.name, fault.name());
         rounds.push(round);
     }
-    println!(
-        "| {} | {} | {} |",
-        fault.name(),
-        product.name,
-        cells(&rounds)
-    );
+    println!("| {} | {} | {} |", fault.name(), product.name, cells(&rounds));
     rounds
 }
 
@@ -84,10 +79,7 @@ fn cells(rounds: &[Round]) -> String {
         let values = rounds.iter().map(|round| pick(round).as_secs_f64() * 1e3);
         Spread::of(&values.collect::<Vec<_>>())
     };
-    let versions = match (
-        sum(|round| round.wrong_keys),
-        sum(|round| round.failed_but_applied),
-    ) {
+    let versions = match (sum(|round| round.wrong_keys), sum(|round| round.failed_but_applied)) {
         (0, 0) => "exact".to_owned(),
         (0, puts) => format!("{puts} failed puts were applied"),
         (keys, _) => format!("**{keys} are wrong**"),

@@ -28,18 +28,11 @@ impl Relays {
     pub async fn add(&mut self, addresses: Addresses, acceptor: u32, members: [u32; 3]) {
         let listener = TcpListener::bind(addresses.advertised).await;
         let listener = listener.expect("port should be free");
-        let relay = Relay {
-            addresses,
-            acceptor,
-            pids: members,
-            partitioned: self.partitioned.subscribe(),
-        };
+        let relay =
+            Relay { addresses, acceptor, pids: members, partitioned: self.partitioned.subscribe() };
         self.listeners.spawn(async move {
             loop {
-                let (stream, _) = listener
-                    .accept()
-                    .await
-                    .expect("failed to accept a connection");
+                let (stream, _) = listener.accept().await.expect("failed to accept a connection");
                 // The result is ignored, because both peers detect a failed connection themselves.
                 tokio::spawn(relay.clone().serve(stream));
             }

@@ -78,10 +78,7 @@ pub async fn run(cluster: &mut FaultyCluster, load: Load, prefix: &str) -> Round
     cluster.repair(leader).await;
     cluster.healthy_leader().await;
 
-    let mut round = Round {
-        election,
-        ..Round::default()
-    };
+    let mut round = Round { election, ..Round::default() };
     let found = remaining[0].get_all(prefix, None).await;
     let (_, keys) = found.expect("cluster should serve reads");
     for stats in clients {
@@ -99,10 +96,7 @@ async fn write(
     pause: Duration,
     progress: Arc<Progress>,
 ) -> RequestStats {
-    let mut stats = RequestStats {
-        key,
-        ..RequestStats::default()
-    };
+    let mut stats = RequestStats { key, ..RequestStats::default() };
     stats.put(&client).await;
     progress.started.wait().await;
     loop {

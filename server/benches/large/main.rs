@@ -34,16 +34,11 @@ async fn main() -> ExitCode {
     let rounds = options.or("--rounds", 3);
     // The join comes last and runs once, because the cluster has no quorum afterward.
     for (step, rounds) in [("restart", rounds), ("backup", rounds), ("join", 1)] {
-        if options
-            .find::<String>("--only")
-            .is_some_and(|only| only != step)
-        {
+        if options.find::<String>("--only").is_some_and(|only| only != step) {
             continue;
         }
-        let mut results: Vec<_> = stores
-            .iter()
-            .map(|store| (store.product.name, Vec::new()))
-            .collect();
+        let mut results: Vec<_> =
+            stores.iter().map(|store| (store.product.name, Vec::new())).collect();
         for _ in 0..rounds {
             for (store, (_, times)) in stores.iter_mut().zip(&mut results) {
                 times.push(match step {
@@ -54,14 +49,7 @@ async fn main() -> ExitCode {
             }
         }
         let target = Some(Bound::AtMost(1.0));
-        common::compare(
-            &mut report,
-            step,
-            "s",
-            &results,
-            Duration::as_secs_f64,
-            target,
-        );
+        common::compare(&mut report, step, "s", &results, Duration::as_secs_f64, target);
     }
     report.finish()
 }
@@ -83,13 +71,7 @@ impl Store {
         let keys = options.or("--gigabytes", 8) * 1_000_000_000 / VALUE_BYTES;
         wait_for_keys(member, 0).await;
         common::populate(member, keys, incompressible_value).await;
-        Self {
-            product,
-            member,
-            server,
-            parent,
-            keys,
-        }
+        Self { product, member, server, parent, keys }
     }
 
     async fn restart(&mut self) -> Duration {
@@ -107,8 +89,7 @@ impl Store {
         let chunks = client.snapshot(SnapshotRequest {}).await;
         let mut chunks = chunks.expect("backup should start").into_inner();
         while let Some(chunk) = chunks.message().await.expect("backup should succeed") {
-            file.write_all(&chunk.blob)
-                .expect("file should be writable");
+            file.write_all(&chunk.blob).expect("file should be writable");
         }
         file.sync_all().expect("file should be writable");
         start.elapsed()

@@ -93,9 +93,8 @@ impl Load {
         let cpu_before = cluster.cpu_time();
         let start = Instant::now();
         let clients = (1..).zip(connections.into_iter().cycle().take(self.clients));
-        let tasks: JoinSet<Vec<f64>> = clients
-            .map(|(seed, client)| self.run_client(workload, client, seed, start))
-            .collect();
+        let tasks: JoinSet<Vec<f64>> =
+            clients.map(|(seed, client)| self.run_client(workload, client, seed, start)).collect();
         let mut millis = tasks.join_all().await.concat();
         let rate = millis.len() as f64 / start.elapsed().as_secs_f64();
         let cpu = cluster.cpu_time() - cpu_before;

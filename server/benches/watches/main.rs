@@ -45,10 +45,7 @@ async fn main() -> ExitCode {
     let mut report = Report::new("watches", &options);
     let start = |product| Target::start(&product, &common::parent_dir(&options));
     let targets: Vec<Target> = common::products(&options).into_iter().map(start).collect();
-    let mut delays: Vec<_> = targets
-        .iter()
-        .map(|target| (target.name, Vec::new()))
-        .collect();
+    let mut delays: Vec<_> = targets.iter().map(|target| (target.name, Vec::new())).collect();
     for _ in 0..rounds {
         for (target, (_, delays)) in targets.iter().zip(&mut delays) {
             delays.push(delay(target, watchers, writes).await);
@@ -89,10 +86,7 @@ async fn delay(target: &Target, watchers: usize, writes: usize) -> Delays {
     }
     let mut millis: Vec<f64> = listening.join_all().await.into_iter().flatten().collect();
     millis.sort_by(f64::total_cmp);
-    Delays {
-        median: millis[millis.len() / 2],
-        p99: millis[millis.len() * 99 / 100],
-    }
+    Delays { median: millis[millis.len() / 2], p99: millis[millis.len() * 99 / 100] }
 }
 
 /// Returns the latency of each watch event. The latency is computed from the event's value, which

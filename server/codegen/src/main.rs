@@ -12,13 +12,8 @@ use std::{env, fs};
 use prost_reflect::ReflectMessage;
 
 const API: &str = "api/proto";
-const API_PROTOS: [&str; 5] = [
-    "rpc.proto",
-    "lock.proto",
-    "election.proto",
-    "group.proto",
-    "health.proto",
-];
+const API_PROTOS: [&str; 5] =
+    ["rpc.proto", "lock.proto", "election.proto", "group.proto", "health.proto"];
 
 fn main() -> ExitCode {
     let is_check = env::args().any(|argument| argument == "--check");
@@ -36,10 +31,7 @@ fn main() -> ExitCode {
             continue;
         }
         if is_check {
-            eprintln!(
-                "{} is out of date; run `cargo codegen`",
-                committed.display()
-            );
+            eprintln!("{} is out of date; run `cargo codegen`", committed.display());
             return ExitCode::FAILURE;
         }
         fs::remove_dir_all(committed).expect("path should exist");
@@ -60,10 +52,8 @@ fn generate_api(into: &Path) {
         file.source_code_info = None;
     }
     let descriptors = serde_json::to_string(&descriptors.transcode_to_dynamic());
-    let descriptors = descriptors
-        .expect("descriptors should serialize")
-        .replace("},{", "},\n{")
-        + "\n";
+    let descriptors =
+        descriptors.expect("descriptors should serialize").replace("},{", "},\n{") + "\n";
     fs::write(into.join("descriptors.json"), descriptors).expect("file should be writable");
     tonic_prost_build::configure()
         .codec_path("crate::SmallCodec")
@@ -77,21 +67,12 @@ fn generate_api(into: &Path) {
 fn generate_commands(into: &Path) {
     let files = protox::compile(["command.proto"], ["proto", API]);
     let files = files.unwrap_or_else(|error| panic!("{error}"));
-    let api = |package| {
-        (
-            format!(".{package}"),
-            format!("::littleraft_api::{package}"),
-        )
-    };
+    let api = |package| (format!(".{package}"), format!("::littleraft_api::{package}"));
     let packages = ["etcdserverpb", "authpb", "mvccpb"].map(api);
-    let config = tonic_prost_build::configure()
-        .build_client(false)
-        .build_server(false);
+    let config = tonic_prost_build::configure().build_client(false).build_server(false);
     packages
         .into_iter()
-        .fold(config, |config, (proto, rust)| {
-            config.extern_path(proto, rust)
-        })
+        .fold(config, |config, (proto, rust)| config.extern_path(proto, rust))
         .bytes(".")
         .out_dir(into)
         .compile_fds(files)

@@ -29,9 +29,7 @@ enum Step {
 fuzz_target!(|steps: Vec<Step>| {
     let mut store = Store::in_memory().expect("in-memory store should open");
     for (index, step) in (1..).zip(steps).take(STEPS_MAX) {
-        with_allocation_limit(STEP_BYTES_MAX, || {
-            run(&mut store, LogId::new(index, 1), step)
-        });
+        with_allocation_limit(STEP_BYTES_MAX, || run(&mut store, LogId::new(index, 1), step));
     }
 });
 

@@ -53,10 +53,8 @@ impl Flag {
 fuzz_target!(|flags: Vec<Flag>| run(&flags));
 
 fn run(flags: &[Flag]) {
-    let mut arguments = vec![
-        "serve".to_owned(),
-        "--initial-advertise-peer-urls=http://h1:2380".to_owned(),
-    ];
+    let mut arguments =
+        vec!["serve".to_owned(), "--initial-advertise-peer-urls=http://h1:2380".to_owned()];
     arguments.extend(flags.iter().map(Flag::argument));
     let limit = MAX_AMPLIFICATION * arguments.concat().len() + SLACK_BYTES;
     with_allocation_limit(limit, || {

@@ -28,8 +28,7 @@ fn run(scenario: &Scenario) {
     fill(&mut sender, &scenario.commands);
     let mut snapshot = Vec::new();
     let mut view = sender.snapshot().expect("store should be readable");
-    view.write_to(&mut snapshot)
-        .expect("writing to memory should succeed");
+    view.write_to(&mut snapshot).expect("writing to memory should succeed");
 
     scenario.corruption.apply(&mut snapshot, forge_snapshot);
 

@@ -35,9 +35,7 @@ pub fn fill(store: &mut Store, commands: &[ValidCommand]) {
     for (index, command) in (1..).zip(commands.iter().take(COMMANDS_MAX)) {
         let position = LogId::new(index, 1);
         drop(store.execute(position, 1, &command.encode()));
-        store
-            .commit(position, &library)
-            .expect("commit should succeed");
+        store.commit(position, &library).expect("commit should succeed");
     }
 }
 

@@ -18,10 +18,7 @@ const LIST_LENGTH_MAX: usize = 4;
 pub fn command(u: &mut Unstructured<'_>) -> Result<Kind> {
     Ok(match u.int_in_range(0..=10)? {
         0 => Kind::DeleteRange(delete(u)?),
-        1 => Kind::Compact(CompactionRequest {
-            revision: signed(u)?,
-            physical: false,
-        }),
+        1 => Kind::Compact(CompactionRequest { revision: signed(u)?, physical: false }),
         2 => Kind::Attributes(MemberAttributes {
             id: u.arbitrary()?,
             name: u.arbitrary()?,
@@ -66,11 +63,7 @@ fn put(u: &mut Unstructured<'_>) -> Result<PutRequest> {
 }
 
 fn delete(u: &mut Unstructured<'_>) -> Result<DeleteRangeRequest> {
-    Ok(DeleteRangeRequest {
-        key: key(u)?,
-        range_end: range_end(u)?,
-        prev_kv: u.arbitrary()?,
-    })
+    Ok(DeleteRangeRequest { key: key(u)?, range_end: range_end(u)?, prev_kv: u.arbitrary()? })
 }
 
 /// Generates a transaction, which may be nested.
@@ -119,9 +112,7 @@ fn key(u: &mut Unstructured<'_>) -> Result<Bytes> {
     if u.ratio(1, 20)? {
         payload(u)
     } else {
-        Ok(Bytes::from_static(
-            u.choose(&[b"a", b"b", b"c", b"d"])?.as_slice(),
-        ))
+        Ok(Bytes::from_static(u.choose(&[b"a", b"b", b"c", b"d"])?.as_slice()))
     }
 }
 
@@ -147,11 +138,7 @@ fn signed(u: &mut Unstructured<'_>) -> Result<i64> {
 
 /// Generates an enum value, usually a valid one.
 fn enum_value(u: &mut Unstructured<'_>) -> Result<i32> {
-    if u.ratio(1, 20)? {
-        u.arbitrary()
-    } else {
-        u.int_in_range(0..=4)
-    }
+    if u.ratio(1, 20)? { u.arbitrary() } else { u.int_in_range(0..=4) }
 }
 
 fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {

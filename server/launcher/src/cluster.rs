@@ -45,9 +45,7 @@ impl Cluster {
                 statuses.push(client.status(STATUS_TIMEOUT).await.ok()?);
             }
             let is_leader = |status: &StatusResponse| {
-                status
-                    .header
-                    .is_some_and(|header| header.member_id == status.leader)
+                status.header.is_some_and(|header| header.member_id == status.leader)
             };
             let leader = statuses.iter().position(is_leader)?;
             let expected = (statuses[leader].leader, statuses[leader].raft_index);
@@ -60,10 +58,7 @@ impl Cluster {
 
     /// Returns the total CPU time that the servers have used.
     pub fn cpu_time(&self) -> Duration {
-        self.servers
-            .iter()
-            .map(|server| server.process().cpu_time())
-            .sum()
+        self.servers.iter().map(|server| server.process().cpu_time()).sum()
     }
 }
 
@@ -75,10 +70,7 @@ pub async fn poll<T>(what: &str, interval: Duration, attempt: impl AsyncFn() -> 
         if let Some(value) = attempt().await {
             return value;
         }
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
+        assert!(started_at.elapsed() < TIMEOUT, "timed out waiting for {what}");
         tokio::time::sleep(interval).await;
     }
 }

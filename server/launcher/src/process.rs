@@ -20,13 +20,7 @@ pub struct Process {
 impl Process {
     /// Configures a process without starting it. Its stderr is appended to `log`, or inherited.
     pub fn new(program: impl Into<PathBuf>, args: Vec<String>, log: Option<PathBuf>) -> Self {
-        Self {
-            program: program.into(),
-            args,
-            log,
-            child: None,
-            status: None,
-        }
+        Self { program: program.into(), args, log, child: None, status: None }
     }
 
     /// Starts the process, after killing the previous one if it is still running.
@@ -75,9 +69,7 @@ impl Process {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid()));
         let stat = stat.expect("process should be running");
         // Skip the process name, which is in parentheses and may contain spaces.
-        let (_, fields) = stat
-            .rsplit_once(')')
-            .expect("stat should contain the process name");
+        let (_, fields) = stat.rsplit_once(')').expect("stat should contain the process name");
         let ticks = fields.split_whitespace().skip(11).take(2);
         let ticks = ticks.map(|field| field.parse::<u32>().expect("CPU time should be a number"));
         TICK * ticks.sum::<u32>()

@@ -47,20 +47,12 @@ pub struct Product {
 impl Product {
     /// Describes our server.
     pub fn little_raft(program: PathBuf) -> Self {
-        Self {
-            name: "little-raft",
-            program,
-            subcommand: Some("serve"),
-        }
+        Self { name: "little-raft", program, subcommand: Some("serve") }
     }
 
     /// Describes etcd.
     pub fn etcd(program: PathBuf) -> Self {
-        Self {
-            name: "etcd",
-            program,
-            subcommand: None,
-        }
+        Self { name: "etcd", program, subcommand: None }
     }
 }
 
@@ -79,19 +71,12 @@ impl Addresses {
     /// Returns currently unused addresses.
     pub fn free() -> Self {
         let peer = free_address();
-        Self {
-            client: free_address(),
-            peer,
-            advertised: peer,
-        }
+        Self { client: free_address(), peer, advertised: peer }
     }
 
     /// Returns unused addresses, including a separate one for a relay in front of the peer port.
     pub fn behind_relay() -> Self {
-        Self {
-            advertised: free_address(),
-            ..Self::free()
-        }
+        Self { advertised: free_address(), ..Self::free() }
     }
 
     /// Returns the name of the member.

@@ -64,10 +64,7 @@ impl Auth for Api {
         if !auth.enabled {
             return Err(rejected(AuthRejection::NotEnabled.into()));
         }
-        if self
-            .verify_password(&connection, &auth, &name, password)
-            .await?
-        {
+        if self.verify_password(&connection, &auth, &name, password).await? {
             Ok(Response::new(AuthenticateResponse {
                 header,
                 token: self.issue_token(&auth, &name).await?,
@@ -151,11 +148,7 @@ impl Auth for Api {
         let Some(found) = auth.role(&role) else {
             return Err(rejected(AuthRejection::RoleNotFound.into()));
         };
-        let perm = if role == ROOT {
-            vec![full_access()]
-        } else {
-            found.permissions.clone()
-        };
+        let perm = if role == ROOT { vec![full_access()] } else { found.permissions.clone() };
         Ok(Response::new(AuthRoleGetResponse { header, perm }))
     }
 

@@ -150,27 +150,12 @@ mod tests {
         stored.expect("put should succeed");
         let committed = store.commit(position, &LibraryState::default());
         committed.expect("in-memory store should not fail");
-        let view = store
-            .reader()
-            .view()
-            .expect("in-memory store should not fail");
+        let view = store.reader().view().expect("in-memory store should not fail");
         let permits = Arc::new(Semaphore::new(1));
-        let permit = permits
-            .clone()
-            .acquire_owned()
-            .await
-            .expect("semaphore should be open");
-        let unread = chunks(
-            view,
-            ResponseHeader::default(),
-            permit,
-            Duration::from_millis(10),
-        );
+        let permit = permits.clone().acquire_owned().await.expect("semaphore should be open");
+        let unread = chunks(view, ResponseHeader::default(), permit, Duration::from_millis(10));
         let free = timeout(Duration::from_secs(20), permits.acquire()).await;
-        drop(
-            free.expect("backup should release its permit")
-                .expect("semaphore should be open"),
-        );
+        drop(free.expect("backup should release its permit").expect("semaphore should be open"));
         let read: Vec<Chunk> = unread.collect().await;
         assert!(read.last().is_some_and(Result::is_err), "{}", read.len());
     }

@@ -94,9 +94,7 @@ impl Api {
     pub(super) fn check_root(&self, caller: &Caller) -> Result<(), Status> {
         let auth = self.reader.auth();
         let effective_permissions = auth.effective_permissions(caller);
-        effective_permissions
-            .and_then(|granted| granted.root())
-            .map_err(rejected)
+        effective_permissions.and_then(|granted| granted.root()).map_err(rejected)
     }
 
     /// Authenticates the caller of a request.

@@ -28,11 +28,7 @@ impl Cluster for Api {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let request = request.into_inner();
-        let role = if request.is_learner {
-            NewMemberRole::Learner
-        } else {
-            NewMemberRole::Voter
-        };
+        let role = if request.is_learner { NewMemberRole::Learner } else { NewMemberRole::Voter };
         let added = self.add_member(&request.peer_ur_ls, role).await?;
         Ok(Response::new(added))
     }
@@ -131,11 +127,7 @@ impl Api {
         while find(&before, id).is_ok() {
             id = config::next_replica_id(id);
         }
-        let learners = before
-            .members
-            .iter()
-            .filter(|member| is_permanent_learner(member))
-            .count();
+        let learners = before.members.iter().filter(|member| is_permanent_learner(member)).count();
         match role {
             NewMemberRole::Learner if learners >= self.access.learners_max => {
                 return Err(status::too_many_learners());
@@ -150,9 +142,7 @@ impl Api {
             NewMemberRole::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
         };
         self.reset_attributes(id, name).await?;
-        self.node
-            .change_members(change.no_wait_for_promotion())
-            .await?;
+        self.node.change_members(change.no_wait_for_promotion()).await?;
         tracing::info!(replica = %id, peer = peer.url, "added member {id:x}");
         let members = self.members();
         let added = members.iter().find(|member| member.id == id.0);
@@ -174,10 +164,9 @@ impl Api {
             return Err(status::bad_member_urls());
         };
         match config::parse("peerURLs", url) {
-            Ok(parts) if self.peer_tls.is_some() || !parts.is_tls => Ok(PeerUrl {
-                url: url.clone(),
-                address: parts.authority.into(),
-            }),
+            Ok(parts) if self.peer_tls.is_some() || !parts.is_tls => {
+                Ok(PeerUrl { url: url.clone(), address: parts.authority.into() })
+            }
             _ => Err(status::bad_member_urls()),
         }
     }
@@ -199,11 +188,8 @@ impl Api {
         if name.is_empty() && !self.is_started(id.0) {
             return Ok(());
         }
-        let attributes = MemberAttributes {
-            id: id.0,
-            name: name.into(),
-            ..MemberAttributes::default()
-        };
+        let attributes =
+            MemberAttributes { id: id.0, name: name.into(), ..MemberAttributes::default() };
         self.node.propose(Kind::Attributes(attributes)).await?;
         Ok(())
     }
@@ -219,10 +205,7 @@ fn reject_used(
     address: &str,
     except: Option<ReplicaId>,
 ) -> Result<(), Status> {
-    let mut others = status
-        .members
-        .iter()
-        .filter(|member| Some(member.id) != except);
+    let mut others = status.members.iter().filter(|member| Some(member.id) != except);
     if others.any(|member| config::is_same(&member.address, address)) {
         Err(status::peer_urls_exist())
     } else {

@@ -74,9 +74,7 @@ async fn only_grpc() -> Response {
 
 async fn dispatch(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
-    let origin_text = origin
-        .as_ref()
-        .map(|value| value.to_str().unwrap_or_default());
+    let origin_text = origin.as_ref().map(|value| value.to_str().unwrap_or_default());
     if matches!(dispatcher.services, PortServices::All | PortServices::Grpc) && is_grpc(&request) {
         // The wildcard origin `*` is not sufficient for gRPC, because the browser's client
         // certificate could authenticate the request as a user.
@@ -162,15 +160,7 @@ impl Dispatcher {
 
 /// Returns the host and port that the client requested. HTTP/2 carries them in the URI.
 fn authority(request: &Request) -> Option<Authority> {
-    let header = || {
-        request
-            .headers()
-            .get(header::HOST)?
-            .to_str()
-            .ok()?
-            .parse()
-            .ok()
-    };
+    let header = || request.headers().get(header::HOST)?.to_str().ok()?.parse().ok();
     request.uri().authority().cloned().or_else(header)
 }
 

@@ -44,20 +44,13 @@ impl Election for Elections {
             lease: ticket.lease,
         };
         // A client that campaigns again may have a new value.
-        if ticket
-            .existing
-            .as_ref()
-            .is_some_and(|previous| previous.value != value)
-        {
+        if ticket.existing.as_ref().is_some_and(|previous| previous.value != value) {
             self.0.proclaim(&caller, &leader, value).await?;
         }
         ticket.wait(&name).await?;
         let header = ticket.header;
         ticket.keep();
-        Ok(Response::new(CampaignResponse {
-            header,
-            leader: Some(leader),
-        }))
+        Ok(Response::new(CampaignResponse { header, leader: Some(leader) }))
     }
 
     async fn proclaim(
@@ -79,19 +72,11 @@ impl Election for Elections {
         let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
-        self.0
-            .hub
-            .permit(&caller, &queue(&name))
-            .map_err(rejected)?;
+        self.0.hub.permit(&caller, &queue(&name)).map_err(rejected)?;
         let (leader, revision) = self.0.find_first(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
-        let permit = connection
-            .response_budget
-            .take_at_once(kv.key.len() + kv.value.len())?;
-        Ok(permit.attach_to(LeaderResponse {
-            header: Some(self.0.header(revision)),
-            kv: Some(kv),
-        }))
+        let permit = connection.response_budget.take_at_once(kv.key.len() + kv.value.len())?;
+        Ok(permit.attach_to(LeaderResponse { header: Some(self.0.header(revision)), kv: Some(kv) }))
     }
 
     type ObserveStream = ReceiverStream<Result<LeaderResponse, Status>>;
@@ -100,17 +85,11 @@ impl Election for Elections {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let termination = self
-            .0
-            .terminator
-            .wait(requires_leader(request.metadata().as_ref()));
+        let termination = self.0.terminator.wait(requires_leader(request.metadata().as_ref()));
         let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
-        self.0
-            .hub
-            .permit(&caller, &queue(&name))
-            .map_err(rejected)?;
+        self.0.hub.permit(&caller, &queue(&name)).map_err(rejected)?;
         let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {
@@ -176,20 +155,12 @@ impl Api {
         'leaders: loop {
             let (leader, revision) = self.find_first(oldest(name)).await?;
             let Some(leader) = leader else {
-                let any_put = EventFilter {
-                    deletions: false,
-                    ..queue(name)
-                };
-                EventFollower::new(&self.hub, any_put, revision + 1)
-                    .next()
-                    .await?;
+                let any_put = EventFilter { deletions: false, ..queue(name) };
+                EventFollower::new(&self.hub, any_put, revision + 1).next().await?;
                 continue;
             };
-            let mut follower = EventFollower::new(
-                &self.hub,
-                EventFilter::key(leader.key.clone()),
-                revision + 1,
-            );
+            let mut follower =
+                EventFollower::new(&self.hub, EventFilter::key(leader.key.clone()), revision + 1);
             self.send_leader(leader, revision, responses).await;
             // Watch the leader's key until it is deleted. If the next event has been compacted,
             // look up the leader again.
@@ -211,10 +182,7 @@ impl Api {
         revision: i64,
         responses: &Sender<Result<LeaderResponse, Status>>,
     ) {
-        let response = LeaderResponse {
-            header: Some(self.header(revision)),
-            kv: Some(leader),
-        };
+        let response = LeaderResponse { header: Some(self.header(revision)), kv: Some(leader) };
         // If the observer has disconnected, the caller cancels this future.
         drop(responses.send(Ok(response)).await);
     }
@@ -223,10 +191,7 @@ impl Api {
 /// Returns a filter for the keys of all candidates.
 fn queue(name: &[u8]) -> EventFilter {
     let oldest = oldest(name);
-    EventFilter {
-        range_end: oldest.range_end,
-        ..EventFilter::key(oldest.key)
-    }
+    EventFilter { range_end: oldest.range_end, ..EventFilter::key(oldest.key) }
 }
 
 fn no_leader_key() -> Status {

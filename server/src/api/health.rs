@@ -42,12 +42,8 @@ const EXCLUDE_NO_SPACE: &str = "exclude=NOSPACE";
 /// Liveness checks. If one fails, the member should be restarted.
 const LIVEZ: &[Check] = &[Check::SerializableRead];
 /// Readiness checks. If one fails, the member should not receive requests.
-const READYZ: &[Check] = &[
-    Check::DataCorruption,
-    Check::SerializableRead,
-    Check::LinearizableRead,
-    Check::NonLearner,
-];
+const READYZ: &[Check] =
+    &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
 
 #[derive(Clone, Copy)]
 enum Check {
@@ -72,10 +68,8 @@ impl Check {
         match self {
             Self::DataCorruption => api.reader.failure().map(|error| error.to_string()),
             Self::SerializableRead => {
-                let request = RangeRequest {
-                    key: Bytes::from_static(&[0]),
-                    ..RangeRequest::default()
-                };
+                let request =
+                    RangeRequest { key: Bytes::from_static(&[0]), ..RangeRequest::default() };
                 let read = api.reader.range(&request);
                 read.err().map(|rejection| rejection.to_string())
             }
@@ -205,11 +199,7 @@ async fn read_failure(api: &Api) -> Option<String> {
 /// Builds the `/health` response. An empty `reason` means healthy.
 pub(super) fn health_response(reason: &str) -> Response {
     let healthy = reason.is_empty();
-    let code = if healthy {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    };
+    let code = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = json!({"health": healthy.to_string(), "reason": reason});
     json_response(code, &body)
 }
@@ -221,18 +211,12 @@ pub struct Serving(pub Arc<Api>);
 
 impl Serving {
     fn status(api: &Api) -> ServingStatus {
-        if api.node.has_caught_up() {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        }
+        if api.node.has_caught_up() { ServingStatus::Serving } else { ServingStatus::NotServing }
     }
 }
 
 fn response(status: ServingStatus) -> HealthCheckResponse {
-    HealthCheckResponse {
-        status: status.into(),
-    }
+    HealthCheckResponse { status: status.into() }
 }
 
 #[tonic::async_trait]
@@ -258,19 +242,14 @@ impl Health for Serving {
         let initial = (Arc::clone(&self.0), None);
         let changes = stream::unfold(initial, move |(api, last_sent)| async move {
             loop {
-                let status = if is_known {
-                    Self::status(&api)
-                } else {
-                    ServingStatus::ServiceUnknown
-                };
+                let status =
+                    if is_known { Self::status(&api) } else { ServingStatus::ServiceUnknown };
                 if last_sent != Some(status) {
                     return Some((Ok(response(status)), (api, Some(status))));
                 }
                 api.node.changed_or(WATCH_INTERVAL).await;
             }
         });
-        Ok(tonic::Response::new(Box::pin(
-            changes.take_until(termination),
-        )))
+        Ok(tonic::Response::new(Box::pin(changes.take_until(termination))))
     }
 }

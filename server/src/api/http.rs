@@ -97,12 +97,7 @@ async fn version() -> Response {
 }
 
 pub(super) fn json_response(code: StatusCode, body: &serde_json::Value) -> Response {
-    (
-        code,
-        [(header::CONTENT_TYPE, "application/json")],
-        body.to_string(),
-    )
-        .into_response()
+    (code, [(header::CONTENT_TYPE, "application/json")], body.to_string()).into_response()
 }
 
 async fn not_found(request: Request) -> Response {

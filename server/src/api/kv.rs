@@ -34,18 +34,14 @@ impl Kv for Api {
         let is_small =
             request.range_end.is_empty() && self.reader.estimate_size(&request) <= SMALL_BYTES_MAX;
         let (permit, (range, revision)) = if is_small {
-            let permit = connection
-                .response_budget
-                .take_for_keys(response_memory::key_kib(true))
-                .await;
+            let permit =
+                connection.response_budget.take_for_keys(response_memory::key_kib(true)).await;
             let read = self.reader.range_for(&caller, &request);
             (permit, read.map_err(rejected)?)
         } else {
             let auth = self.reader.auth();
             let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
-            effective_permissions
-                .read(&request.key, &request.range_end)
-                .map_err(rejected)?;
+            effective_permissions.read(&request.key, &request.range_end).map_err(rejected)?;
             let is_long = self.reader.is_long_range(&request);
             let estimated = request.clone();
             let estimate_size = move |reader: &Reader| reader.estimate_size(&estimated);
@@ -84,11 +80,7 @@ impl Kv for Api {
         // Only one chunk is in memory at a time, but the chunk's last key-value pair can be as
         // large as the maximum message size.
         let chunk_bytes = store::CHUNK_BYTES + self.max_message_bytes;
-        let permit = connection
-            .response_budget
-            .take(chunk_bytes as u64)
-            .await?
-            .for_stream();
+        let permit = connection.response_budget.take(chunk_bytes as u64).await?.for_stream();
         let range = self.reader.range_stream(&caller, request);
         let range = range.map_err(rejected)?;
         let header = self.header(range.revision());
@@ -102,10 +94,7 @@ impl Kv for Api {
         let request = request.into_inner();
         store::check_put(&request).map_err(rejected)?;
         let kib = response_memory::key_kib(request.prev_kv);
-        match self
-            .write(&connection, caller, Kind::Put(request), Some(kib))
-            .await?
-        {
+        match self.write(&connection, caller, Kind::Put(request), Some(kib)).await? {
             (permit, CommandResponse::Put(response)) => {
                 let header = self.complete_header(response.header);
                 Ok(permit.attach_to(PutResponse { header, ..response }))
@@ -142,9 +131,7 @@ impl Kv for Api {
             if !store::serializable(&request) {
                 self.node.barrier().await?;
             }
-            self.reader
-                .permit_txn(&caller, &request)
-                .map_err(rejected)?;
+            self.reader.permit_txn(&caller, &request).map_err(rejected)?;
             let is_long = self.reader.is_long_txn(&request);
             let estimated = request.clone();
             let estimate_size = move |reader: &Reader| reader.estimate_txn_bytes(&estimated);
@@ -152,10 +139,7 @@ impl Kv for Api {
             self.read(&connection, is_long, estimate_size, read).await?
         } else {
             let kib = response_memory::txn_kib(&request);
-            match self
-                .write(&connection, caller, Kind::Txn(request), kib)
-                .await?
-            {
+            match self.write(&connection, caller, Kind::Txn(request), kib).await? {
                 (permit, CommandResponse::Txn(response)) => (permit, response),
                 (_, response) => unreachable!("unexpected response to a transaction: {response:?}"),
             }

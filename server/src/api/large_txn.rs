@@ -116,19 +116,12 @@ mod tests {
 
     #[test]
     fn size_depends_on_operations_not_values() {
-        let put = op(Op::RequestPut(PutRequest {
-            value: vec![2; 500].into(),
-            ..PutRequest::default()
-        }));
-        let plain = TxnRequest {
-            success: vec![put; 128],
-            ..TxnRequest::default()
-        };
+        let put =
+            op(Op::RequestPut(PutRequest { value: vec![2; 500].into(), ..PutRequest::default() }));
+        let plain = TxnRequest { success: vec![put; 128], ..TxnRequest::default() };
         assert!(!is_large(&plain.encode_to_vec()));
-        let nested = TxnRequest {
-            failure: vec![op(Op::RequestTxn(plain)); 10],
-            ..TxnRequest::default()
-        };
+        let nested =
+            TxnRequest { failure: vec![op(Op::RequestTxn(plain)); 10], ..TxnRequest::default() };
         let nested = nested.encode_to_vec();
         assert!(is_large(&nested));
         assert!(!is_large(&nested[..100]));

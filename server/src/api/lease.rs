@@ -60,10 +60,7 @@ impl Lease for Leases {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let caller = caller(&request);
-        let termination = self
-            .0
-            .terminator
-            .wait(requires_leader(request.metadata().as_ref()));
+        let termination = self.0.terminator.wait(requires_leader(request.metadata().as_ref()));
         let requests = request.into_inner();
         let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
@@ -122,12 +119,7 @@ impl Lease for Leases {
             Ok(reader.leases())
         };
         let is_long = self.0.reader.has_many_leases();
-        let listed = self.0.read(
-            &connection,
-            is_long,
-            Reader::estimate_lease_list_bytes,
-            list,
-        );
+        let listed = self.0.read(&connection, is_long, Reader::estimate_lease_list_bytes, list);
         let (permit, ids) = listed.await?;
         Ok(permit.attach_to(LeaseLeasesResponse {
             header: Some(self.0.header(self.0.reader.revision())),
@@ -158,11 +150,7 @@ async fn keep_alive(
             Err(status) => return responses.send(Err(status)).await.ok(),
         };
         for (id, time) in ids.into_iter().zip(times) {
-            let response = LeaseKeepAliveResponse {
-                header,
-                id,
-                ttl: time.granted,
-            };
+            let response = LeaseKeepAliveResponse { header, id, ttl: time.granted };
             responses.send(Ok(response)).await.ok()?;
         }
     }
@@ -179,10 +167,9 @@ impl Api {
             request.id = random_id()?;
         }
         match self.node.propose(Kind::LeaseGrant(request)).await? {
-            CommandResponse::LeaseGrant(response) => Ok(LeaseGrantResponse {
-                header: self.complete_header(response.header),
-                ..response
-            }),
+            CommandResponse::LeaseGrant(response) => {
+                Ok(LeaseGrantResponse { header: self.complete_header(response.header), ..response })
+            }
             response => unreachable!("unexpected response to a lease grant: {response:?}"),
         }
     }

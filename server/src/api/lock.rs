@@ -25,10 +25,7 @@ impl Lock for Locks {
         let LockRequest { name, lease } = request.into_inner();
         let ticket = QueueTicket::enter(&self.0, caller, &name, lease, Bytes::new()).await?;
         ticket.wait(&name).await?;
-        let own_key = RangeRequest {
-            key: ticket.key.clone(),
-            ..RangeRequest::default()
-        };
+        let own_key = RangeRequest { key: ticket.key.clone(), ..RangeRequest::default() };
         let (found, revision) = self.0.find_first(own_key).await?;
         // The lease may have expired while the client was waiting.
         if found.is_none() {
@@ -36,10 +33,7 @@ impl Lock for Locks {
         }
         let key = ticket.key.clone();
         ticket.keep();
-        Ok(Response::new(LockResponse {
-            header: Some(self.0.header(revision)),
-            key,
-        }))
+        Ok(Response::new(LockResponse { header: Some(self.0.header(revision)), key }))
     }
 
     async fn unlock(
@@ -47,10 +41,8 @@ impl Lock for Locks {
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
         let caller = caller(&request);
-        let delete = DeleteRangeRequest {
-            key: request.into_inner().key,
-            ..DeleteRangeRequest::default()
-        };
+        let delete =
+            DeleteRangeRequest { key: request.into_inner().key, ..DeleteRangeRequest::default() };
         store::check_delete_range(&delete).map_err(rejected)?;
         let delete = Kind::DeleteRange(delete);
         self.0.permit(&caller, &delete).await?;

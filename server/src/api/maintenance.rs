@@ -72,10 +72,8 @@ impl Maintenance for Api {
             }
             AlarmAction::Activate => return Err(status::alarm_without_cause()),
         };
-        let alarm = is_reported.then(|| AlarmMember {
-            member_id: self.id.0,
-            alarm: AlarmType::Nospace.into(),
-        });
+        let alarm = is_reported
+            .then(|| AlarmMember { member_id: self.id.0, alarm: AlarmType::Nospace.into() });
         Ok(Response::new(AlarmResponse {
             header: Some(self.header(self.reader.revision())),
             alarms: alarm.into_iter().collect(),
@@ -109,9 +107,7 @@ impl Maintenance for Api {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
-        let hash = self
-            .checksum(move |reader| reader.hash_at(revision))
-            .await?;
+        let hash = self.checksum(move |reader| reader.hash_at(revision)).await?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.header(self.reader.revision())),
             hash: hash.hash,
@@ -173,9 +169,7 @@ impl Maintenance for Api {
             _ => return Err(status::bad_transferee()),
         }
         self.node.move_leader(to).await?;
-        Ok(Response::new(MoveLeaderResponse {
-            header: Some(self.header(self.reader.revision())),
-        }))
+        Ok(Response::new(MoveLeaderResponse { header: Some(self.header(self.reader.revision())) }))
     }
 }
 
@@ -200,11 +194,8 @@ impl Api {
 
 /// Validates a downgrade target, which must be the previous minor version.
 fn check_downgrade(version: &str) -> Result<(), Status> {
-    let numbers = |text: &str| {
-        text.split('.')
-            .map(|part| part.parse().ok())
-            .collect::<Option<Vec<u64>>>()
-    };
+    let numbers =
+        |text: &str| text.split('.').map(|part| part.parse().ok()).collect::<Option<Vec<u64>>>();
     let target = numbers(version).filter(|parts| (2..=3).contains(&parts.len()));
     let target = target.ok_or_else(status::bad_downgrade_format)?;
     let current = numbers(ETCD_VERSION).expect("ETCD_VERSION should be numeric");

@@ -31,17 +31,10 @@ impl Api {
         let attributes = self.reader.attributes();
         // As in etcd, an initial member is listed with its name even before it has published its
         // attributes.
-        let found = attributes
-            .get(&id)
-            .or_else(|| self.initial_attributes.get(&id));
-        let (name, client_ur_ls) = found
-            .map(|found| (found.name.clone(), found.client_urls.clone()))
-            .unwrap_or_default();
-        let scheme = if self.peer_tls.is_some() {
-            "https"
-        } else {
-            "http"
-        };
+        let found = attributes.get(&id).or_else(|| self.initial_attributes.get(&id));
+        let (name, client_ur_ls) =
+            found.map(|found| (found.name.clone(), found.client_urls.clone())).unwrap_or_default();
+        let scheme = if self.peer_tls.is_some() { "https" } else { "http" };
         Member {
             id,
             name,
@@ -56,9 +49,7 @@ impl Api {
     /// Returns whether the member has published its name, or is an initial member.
     pub(super) fn is_started(&self, id: u64) -> bool {
         let attributes = self.reader.attributes();
-        let found = attributes
-            .get(&id)
-            .or_else(|| self.initial_attributes.get(&id));
+        let found = attributes.get(&id).or_else(|| self.initial_attributes.get(&id));
         found.is_some_and(|found| !found.name.is_empty())
     }
 }

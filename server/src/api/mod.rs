@@ -154,7 +154,5 @@ impl Api {
 }
 
 fn requires_leader(headers: &HeaderMap) -> bool {
-    headers
-        .get("hasleader")
-        .is_some_and(|value| value == "true")
+    headers.get("hasleader").is_some_and(|value| value == "true")
 }

@@ -25,11 +25,7 @@ impl Api {
                 "storage quota exceeded; delete keys and compact, or raise --quota-backend-bytes"
             );
         }
-        if exceeded {
-            Err(rejected(Rejection::NoSpace))
-        } else {
-            Ok(())
-        }
+        if exceeded { Err(rejected(Rejection::NoSpace)) } else { Ok(()) }
     }
 
     /// Rejects a request if there is no space for even the smallest write.

@@ -12,15 +12,9 @@ impl Api {
     /// Checks whether a voter can be added safely. A majority of the resulting voters must have
     /// been started.
     pub(super) fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
-        let voters: Vec<&Member> = before
-            .members
-            .iter()
-            .filter(|member| will_vote(member))
-            .collect();
-        let started = voters
-            .iter()
-            .filter(|member| self.was_ever_started(member))
-            .count();
+        let voters: Vec<&Member> =
+            before.members.iter().filter(|member| will_vote(member)).collect();
+        let started = voters.iter().filter(|member| self.was_ever_started(member)).count();
         let after = voters.len() + 1;
         // Adding a voter to a single-voter cluster is always allowed, because that cluster has no
         // fault tolerance to lose.
@@ -37,19 +31,11 @@ impl Api {
         before: &ReplicaStatus,
         removed: ReplicaId,
     ) -> Result<(), Status> {
-        let voters: Vec<&Member> = before
-            .members
-            .iter()
-            .filter(|member| is_voter(member))
-            .collect();
-        let remaining: Vec<&Member> = voters
-            .into_iter()
-            .filter(|member| member.id != removed)
-            .collect();
-        let started = remaining
-            .iter()
-            .filter(|member| self.was_ever_started(member))
-            .count();
+        let voters: Vec<&Member> =
+            before.members.iter().filter(|member| is_voter(member)).collect();
+        let remaining: Vec<&Member> =
+            voters.into_iter().filter(|member| member.id != removed).collect();
+        let started = remaining.iter().filter(|member| self.was_ever_started(member)).count();
         if remaining.is_empty() || started < majority(remaining.len()) {
             return Err(status::not_enough_started());
         }

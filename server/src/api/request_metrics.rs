@@ -67,9 +67,7 @@ impl MethodCounters {
             let labels = [kind(&method), &service, method.name()];
             let handled = CODES.map(|code| {
                 let [kind, service, method] = labels;
-                metrics
-                    .handled
-                    .with_label_values(&[kind, service, method, code])
+                metrics.handled.with_label_values(&[kind, service, method, code])
             });
             let seconds = metrics.seconds.as_ref();
             let counters = Method {
@@ -154,11 +152,7 @@ impl Drop for RequestRecord {
 
 fn counted(body: Body, bytes: &IntCounter, record: Option<RequestRecord>) -> Body {
     let bytes = bytes.clone();
-    Body::new(CountingBody {
-        body,
-        bytes,
-        record,
-    })
+    Body::new(CountingBody { body, bytes, record })
 }
 
 /// A body that counts its bytes. A response body also records the request's status code.

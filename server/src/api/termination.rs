@@ -39,10 +39,7 @@ impl Terminator {
         loop {
             node.until_leader(false).await;
             let grace_period = ELECTIONS * node.status().election_timeout;
-            if timeout(grace_period, node.until_leader(true))
-                .await
-                .is_err()
-            {
+            if timeout(grace_period, node.until_leader(true)).await.is_err() {
                 self.0.send_replace(State::Leaderless);
                 node.until_leader(true).await;
                 self.0.send_replace(State::Serving);

@@ -18,9 +18,8 @@ pub(super) fn vars(status: &Status) -> Value {
         State::Leader => "StateLeader",
     };
     let followers = status.followers.iter();
-    let progress: Map<_, _> = followers
-        .map(|follower| (hex(follower.id), progress(follower)))
-        .collect();
+    let progress: Map<_, _> =
+        followers.map(|follower| (hex(follower.id), progress(follower))).collect();
     json!({
         "file_descriptor_limit": getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         "raft.status": {
@@ -36,11 +35,7 @@ pub(super) fn vars(status: &Status) -> Value {
 }
 
 fn progress(follower: &Follower) -> Value {
-    let state = if follower.needs_snapshot {
-        "StateSnapshot"
-    } else {
-        "StateReplicate"
-    };
+    let state = if follower.needs_snapshot { "StateSnapshot" } else { "StateReplicate" };
     json!({ "match": follower.durable, "state": state })
 }
 

@@ -63,10 +63,7 @@ pub struct AuthVersion {
 impl AuthVersion {
     /// Returns the current version.
     pub fn of(auth: &Auth) -> Self {
-        Self {
-            enabled: auth.enabled,
-            revision: auth.revision,
-        }
+        Self { enabled: auth.enabled, revision: auth.revision }
     }
 }
 

@@ -66,16 +66,8 @@ impl QueueTicket {
             lease => lease,
         };
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
-        let put = PutRequest {
-            key: key.clone(),
-            value,
-            lease,
-            ..PutRequest::default()
-        };
-        let find = RangeRequest {
-            key: key.clone(),
-            ..RangeRequest::default()
-        };
+        let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
+        let find = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let response = api
             .run_txn(
                 &caller,
@@ -117,10 +109,7 @@ impl QueueTicket {
             let Some(before) = found else {
                 return Ok(());
             };
-            let deletion = EventFilter {
-                puts: false,
-                ..EventFilter::key(before.key)
-            };
+            let deletion = EventFilter { puts: false, ..EventFilter::key(before.key) };
             let mut follower = EventFollower::new(&self.api.hub, deletion, revision + 1);
             tokio::select! {
                 // If the next event has been compacted, the next iteration looks up the key again.
@@ -166,10 +155,7 @@ impl Api {
         key: &Bytes,
         created: i64,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let delete = DeleteRangeRequest {
-            key: key.clone(),
-            ..DeleteRangeRequest::default()
-        };
+        let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
         let leave = TxnRequest {
             compare: vec![created_at(key, created)],
             success: vec![op(Request::RequestDeleteRange(delete))],
@@ -187,10 +173,9 @@ impl Api {
         let command = Kind::Txn(request);
         self.permit(caller, &command).await?;
         match self.node.propose_for(caller.clone(), command).await? {
-            CommandResponse::Txn(response) => Ok(TxnResponse {
-                header: self.complete_header(response.header),
-                ..response
-            }),
+            CommandResponse::Txn(response) => {
+                Ok(TxnResponse { header: self.complete_header(response.header), ..response })
+            }
             response => unreachable!("unexpected response to a transaction: {response:?}"),
         }
     }
@@ -235,9 +220,7 @@ pub fn created_at(key: &Bytes, revision: i64) -> Compare {
 
 /// Wraps a request as a transaction operation.
 pub fn op(request: Request) -> RequestOp {
-    RequestOp {
-        request: Some(request),
-    }
+    RequestOp { request: Some(request) }
 }
 
 fn first_key(response: littleraft_api::etcdserverpb::ResponseOp) -> Option<KeyValue> {
@@ -248,8 +231,5 @@ fn first_key(response: littleraft_api::etcdserverpb::ResponseOp) -> Option<KeyVa
 }
 
 fn new_lease() -> LeaseGrantRequest {
-    LeaseGrantRequest {
-        ttl: LEASE_TTL,
-        id: 0,
-    }
+    LeaseGrantRequest { ttl: LEASE_TTL, id: 0 }
 }

@@ -32,12 +32,6 @@ impl Watch for Watches {
         let api = Arc::clone(&self.0);
         let header = Box::new(move |revision| api.header(revision));
         let hub = Arc::clone(&self.0.hub);
-        Ok(Response::new(Stream::responses(
-            hub,
-            header,
-            termination,
-            permit,
-            requests,
-        )))
+        Ok(Response::new(Stream::responses(hub, header, termination, permit, requests)))
     }
 }

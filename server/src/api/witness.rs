@@ -44,10 +44,7 @@ impl Maintenance for Witness {
             revision: 0,
             raft_term: status.term,
         };
-        Ok(Response::new(StatusResponse {
-            is_witness: true,
-            ..common_status(&status, header)
-        }))
+        Ok(Response::new(StatusResponse { is_witness: true, ..common_status(&status, header) }))
     }
 
     async fn alarm(

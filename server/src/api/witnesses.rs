@@ -19,9 +19,7 @@ impl Witnesses for Api {
         if name.is_empty() {
             return Err(status::unnamed_witness());
         }
-        let added = self
-            .add_member(&peer_urls, NewMemberRole::Witness(name))
-            .await?;
+        let added = self.add_member(&peer_urls, NewMemberRole::Witness(name)).await?;
         Ok(Response::new(added))
     }
 }

@@ -40,9 +40,7 @@ impl Api {
                 let estimated = command.clone();
                 let estimate_size =
                     move |reader: &Reader| reader.estimate_command_bytes(&estimated);
-                self.read(connection, is_long, estimate_size, |_| Ok(()))
-                    .await?
-                    .0
+                self.read(connection, is_long, estimate_size, |_| Ok(())).await?.0
             }
         };
         let response = if is_long {

@@ -101,9 +101,7 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
             let restored = restore(&args)?;
             if args.dry_run {
                 let revision = restored.backup_revision;
-                print(&format!(
-                    "can be restored: revision {revision}; nothing was changed\n"
-                ))
+                print(&format!("can be restored: revision {revision}; nothing was changed\n"))
             } else {
                 print(&success_message(&restored))
             }
@@ -117,10 +115,7 @@ fn log_library_warnings() {
     let layer = layer.with_ansi(false).without_time().with_target(false);
     let targets = Targets::new().with_target("littleraft", Level::WARN);
     // This fails only if the process already has a subscriber.
-    let _ = tracing_subscriber::registry()
-        .with(layer)
-        .with(targets)
-        .try_init();
+    let _ = tracing_subscriber::registry().with(layer).with(targets).try_init();
 }
 
 /// Saves a backup. The file is written under a temporary name and renamed once it is complete and
@@ -132,8 +127,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let mut out =
         data_dir::create_private_file(&partial).map_err(|error| file_error(&partial, error))?;
     let received = receive_backup(connection, |chunk| {
-        out.write_all(&chunk)
-            .map_err(|error| file_error(&partial, error))
+        out.write_all(&chunk).map_err(|error| file_error(&partial, error))
     });
     let finish = || {
         out.sync_all()?;
@@ -152,10 +146,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
 }
 
 fn check(path: &Path) -> io::Result<Backup> {
-    Backup::open(&BackupArgs {
-        file: path.into(),
-        skip_hash_check: false,
-    })
+    Backup::open(&BackupArgs { file: path.into(), skip_hash_check: false })
 }
 
 /// Replaces the backup file with a copy in etcd's format. The original file stays readable through
@@ -196,20 +187,10 @@ const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapsh
      directory and restore again with --bump-revision 1000000000.\n";
 
 fn success_message(restored: &RestoredMember) -> String {
-    let RestoredMember {
-        id,
-        cluster,
-        data_dir,
-        backup_revision,
-        bump,
-    } = restored;
+    let RestoredMember { id, cluster, data_dir, backup_revision, bump } = restored;
     let dir = data_dir.display();
     let revision = backup_revision.saturating_add_unsigned(bump.unwrap_or(0));
-    let note = if bump.is_none() {
-        REVISIONS_CONTINUE
-    } else {
-        ""
-    };
+    let note = if bump.is_none() { REVISIONS_CONTINUE } else { "" };
     format!(
         "restored: {:x} of cluster {cluster:x}, in {dir}, starting at revision {revision}\n\
          Restore the other members from the same file with the same flags, then start them all:\n  \

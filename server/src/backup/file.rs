@@ -58,11 +58,7 @@ enum Format {
 ///
 /// Returns an error if the store cannot be read or `out` cannot be written.
 pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
-    let mut out = HashingWriter {
-        inner: out,
-        hash: Sha256::new(),
-        bytes: 0,
-    };
+    let mut out = HashingWriter { inner: out, hash: Sha256::new(), bytes: 0 };
     view.write_to(&mut out)?;
     let padding = out.bytes.next_multiple_of(BLOCK_BYTES) - out.bytes;
     out.write_all(&vec![0; padding as usize])?;

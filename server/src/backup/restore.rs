@@ -57,10 +57,7 @@ impl RestoreArgs {
         match source.kind() {
             io::ErrorKind::InvalidData => self.file_error(source),
             // Do not attribute errors such as a full disk to the backup.
-            _ => RestoreError::DataDir {
-                path: self.data_dir(),
-                source,
-            },
+            _ => RestoreError::DataDir { path: self.data_dir(), source },
         }
     }
 
@@ -134,9 +131,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<RestoredMember, RestoreError
         let bump = args.bump_revision.or(default_bump);
         let summary = backup.content.summary;
         let state = format!("{:x}-{:x}", summary.revision, summary.hash);
-        let members = members
-            .iter()
-            .map(|member| (member.id, &member.peer_address));
+        let members = members.iter().map(|member| (member.id, &member.peer_address));
         let mut member = Restoration::new(own.id, members, state.as_str())
             .cluster_token(&args.member.initial_cluster_token);
         if let Some(by) = bump {
@@ -163,9 +158,7 @@ fn create_member(
     data_dir::create_staged_dir(&state_dir(dir))?;
     let mut store = Store::open(&store_file(dir))?;
     let (position, library) = member.machine_at();
-    let filled = backup
-        .restore(&mut store)
-        .and_then(|()| store.commit(position, &library));
+    let filled = backup.restore(&mut store).and_then(|()| store.commit(position, &library));
     filled.map_err(|error| args.fill_error(error))?;
     Ok(cluster)
 }

@@ -6,8 +6,6 @@ include!("generated/little_raft_command.rs");
 
 /// Converts a cluster time to nanoseconds since the Unix epoch.
 pub fn to_unix_nanos(time: std::time::SystemTime) -> u64 {
-    let since_epoch = time
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap_or_default();
+    let since_epoch = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)
 }

@@ -70,11 +70,7 @@ impl AccessArgs {
 impl AllowList {
     fn new(flag: Option<&str>) -> Self {
         let names = flag.into_iter().flat_map(split_list);
-        Self(
-            names
-                .map(|name| name.trim_end_matches('/').into())
-                .collect(),
-        )
+        Self(names.map(|name| name.trim_end_matches('/').into()).collect())
     }
 
     /// Returns whether the flag was given.
@@ -84,9 +80,7 @@ impl AllowList {
 
     /// Returns whether the list contains `name` explicitly.
     pub fn contains(&self, name: &str) -> bool {
-        self.0
-            .iter()
-            .any(|allowed| allowed.eq_ignore_ascii_case(name))
+        self.0.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
     }
 
     /// Returns whether the list contains `name` or `*`.

@@ -33,15 +33,11 @@ pub(crate) fn is_same(a: &str, other: &str) -> bool {
 pub(crate) fn is_same_endpoint(a: &str, other: &str) -> bool {
     is_same(a, other) || {
         let resolved = resolve_all(a);
-        resolve_all(other)
-            .iter()
-            .any(|endpoint| resolved.contains(endpoint))
+        resolve_all(other).iter().any(|endpoint| resolved.contains(endpoint))
     }
 }
 
 fn resolve_all(address: &str) -> Vec<(IpAddr, u16)> {
     let found = address.to_socket_addrs().into_iter().flatten();
-    found
-        .map(|found| (found.ip().to_canonical(), found.port()))
-        .collect()
+    found.map(|found| (found.ip().to_canonical(), found.port())).collect()
 }

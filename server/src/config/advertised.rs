@@ -76,9 +76,6 @@ mod tests {
         let wildcard =
             parse("--listen-client-urls", "http://0.0.0.0:2379").expect("URL should be valid");
         let advertised = url(wildcard, &own("localhost:2380"));
-        assert!(
-            !advertised.contains("0.0.0.0") && advertised.ends_with(":2379"),
-            "{advertised}"
-        );
+        assert!(!advertised.contains("0.0.0.0") && advertised.ends_with(":2379"), "{advertised}");
     }
 }

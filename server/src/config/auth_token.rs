@@ -58,9 +58,7 @@ pub(super) fn auth_token(text: &str) -> Result<AuthToken, String> {
             }
             _ => {
                 let known = "pub-key, priv-key, sign-method and ttl";
-                return Err(format!(
-                    "unknown jwt option {name}; valid options are {known}"
-                ));
+                return Err(format!("unknown jwt option {name}; valid options are {known}"));
             }
         }
     }

@@ -37,11 +37,7 @@ pub(super) fn tls(provider: CryptoProvider) -> Tls {
 }
 
 fn client_config(provider: Arc<CryptoProvider>) -> Result<ClientConfig, BoxError> {
-    let Generated {
-        certificate,
-        key,
-        trust,
-    } = generate()?;
+    let Generated { certificate, key, trust } = generate()?;
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -50,11 +46,7 @@ fn client_config(provider: Arc<CryptoProvider>) -> Result<ClientConfig, BoxError
 }
 
 fn server_config(provider: Arc<CryptoProvider>) -> Result<ServerConfig, BoxError> {
-    let Generated {
-        certificate,
-        key,
-        trust,
-    } = generate()?;
+    let Generated { certificate, key, trust } = generate()?;
     Ok(ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(trust.client_verifier()?)

@@ -31,11 +31,7 @@ pub struct ClientCertificateArgs {
     )]
     pub client_cert_auth: bool,
     /// Comma-separated common names; a client certificate must have one of them.
-    #[arg(
-        long,
-        requires = "trusted_ca_file",
-        conflicts_with = "client_cert_allowed_hostname"
-    )]
+    #[arg(long, requires = "trusted_ca_file", conflicts_with = "client_cert_allowed_hostname")]
     pub client_cert_allowed_cn: Option<String>,
     /// Comma-separated host names or IP addresses; a client certificate must be valid for one of
     /// them.
@@ -86,17 +82,12 @@ impl ClientCertificateArgs {
         let generated_dir = data_dir.join("fixtures/client");
         let (certificate, key, is_self_signed) = match (&self.cert_file, &self.key_file) {
             (Some(certificate), Some(key)) => (certificate.clone(), key.clone(), false),
-            _ if self.auto_tls => (
-                generated_dir.join("cert.pem"),
-                generated_dir.join("key.pem"),
-                true,
-            ),
+            _ if self.auto_tls => {
+                (generated_dir.join("cert.pem"), generated_dir.join("key.pem"), true)
+            }
             _ => return None,
         };
-        let common = self
-            .client_cert_allowed_cn
-            .clone()
-            .map(AllowedNames::Common);
+        let common = self.client_cert_allowed_cn.clone().map(AllowedNames::Common);
         let hosts = self.client_cert_allowed_hostname.clone();
         Some(Certificates {
             certificate,

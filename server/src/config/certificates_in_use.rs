@@ -39,11 +39,7 @@ pub(super) fn sources(
     let client = ports.iter().find_map(|port| port.certificates.as_ref());
     let mut sources = Vec::new();
     if let Some(client) = client {
-        let flag = if client.is_self_signed {
-            "--auto-tls"
-        } else {
-            "--cert-file"
-        };
+        let flag = if client.is_self_signed { "--auto-tls" } else { "--cert-file" };
         sources.extend(in_file(flag, Some(&client.certificate)));
         sources.extend(in_file("--trusted-ca-file", client.trusted.as_ref()));
     }

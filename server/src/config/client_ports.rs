@@ -43,9 +43,7 @@ pub(super) fn from_args(
     data_dir: &Path,
     cipher_suites: &[u16],
 ) -> Result<Vec<ClientPort>, ConfigError> {
-    let certificates = args
-        .client_certificates
-        .certificates(data_dir, cipher_suites);
+    let certificates = args.client_certificates.certificates(data_dir, cipher_suites);
     if certificates.is_none() && args.client_certificates.trusted_ca_file.is_some() {
         tracing::warn!(
             "--trusted-ca-file has no effect without --cert-file: TLS is disabled, so clients \
@@ -69,11 +67,7 @@ pub(super) fn from_args(
     for (flag, urls, services) in [
         ("--listen-client-http-urls", http, PortServices::Http),
         ("--listen-metrics-urls", metrics, PortServices::Metrics),
-        (
-            "--listen-dashboard-urls",
-            &args.listen_dashboard_urls,
-            PortServices::Dashboard,
-        ),
+        ("--listen-dashboard-urls", &args.listen_dashboard_urls, PortServices::Dashboard),
     ] {
         for url in urls.iter().flat_map(|list| split_list(list)) {
             ports.push(client_port(flag, url, services, certificates.as_ref())?);
@@ -104,11 +98,7 @@ fn client_port(
             });
         }
         (false, Some(_)) => {
-            let scheme = if socket(url).is_some() {
-                "unixs"
-            } else {
-                "https"
-            };
+            let scheme = if socket(url).is_some() { "unixs" } else { "https" };
             tracing::warn!("{flag}: {url} does not use TLS; use {scheme}:// to enable it");
         }
         _ => {}

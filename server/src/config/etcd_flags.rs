@@ -94,11 +94,7 @@ const UNUSED: &[(&str, &str)] = &[
 /// the operator intended. Each entry holds the flag, the value that matches this server's behavior,
 /// and a suggested alternative.
 const REJECTED: &[(&str, &str, &str)] = &[
-    (
-        "discovery",
-        "",
-        "discovery is not supported; list the initial members in --initial-cluster",
-    ),
+    ("discovery", "", "discovery is not supported; list the initial members in --initial-cluster"),
     (
         "discovery-endpoints",
         "",
@@ -120,11 +116,7 @@ const REJECTED: &[(&str, &str, &str)] = &[
         "not supported; use `little-raft recover` to make a stopped member the only member of a \
          new cluster",
     ),
-    (
-        "proxy",
-        "off",
-        "proxy mode is not supported; connect clients directly to the members",
-    ),
+    ("proxy", "off", "proxy mode is not supported; connect clients directly to the members"),
 ];
 
 /// The unsupported etcd flags that were set.
@@ -189,10 +181,7 @@ impl FromArgMatches for EtcdFlags {
             let value = matches.get_one::<String>(flag);
             value.is_some_and(|value| value != default)
         };
-        let mut given: Vec<_> = all()
-            .filter(differs_from_default)
-            .map(|(flag, _)| flag)
-            .collect();
+        let mut given: Vec<_> = all().filter(differs_from_default).map(|(flag, _)| flag).collect();
         let gates = matches.get_one::<String>("feature-gates");
         let mut checkpoints_leases = false;
         let mut has_other_gates = false;
@@ -205,10 +194,7 @@ impl FromArgMatches for EtcdFlags {
             }
         }
         given.retain(|flag| *flag != "feature-gates" || has_other_gates);
-        Ok(Self {
-            given,
-            checkpoints_leases,
-        })
+        Ok(Self { given, checkpoints_leases })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -223,10 +209,9 @@ impl Args for EtcdFlags {
             let arg = Arg::new(flag).long(flag).hide(true).action(ArgAction::Set);
             match default {
                 // As in Go, a boolean flag takes an optional value after an equals sign.
-                "true" | "false" => arg
-                    .num_args(0..=1)
-                    .require_equals(true)
-                    .default_missing_value("true"),
+                "true" | "false" => {
+                    arg.num_args(0..=1).require_equals(true).default_missing_value("true")
+                }
                 _ => arg,
             }
         }))

@@ -11,10 +11,8 @@ use super::environment::nearest;
 use super::{ConfigError, ServeArgs};
 
 /// The TLS sections of the file, and the flag prefix that corresponds to each section.
-const GROUPS: [(&str, &str); 2] = [
-    ("client-transport-security", "client"),
-    ("peer-transport-security", "peer"),
-];
+const GROUPS: [(&str, &str); 2] =
+    [("client-transport-security", "client"), ("peer-transport-security", "peer")];
 /// The setting whose integer value is in nanoseconds.
 const INTERVAL: &str = "watch-progress-notify-interval";
 
@@ -27,10 +25,7 @@ type Setting = (String, Yaml);
 ///
 /// Returns an error if the file cannot be read or contains an invalid value.
 pub(crate) fn read(path: &Path) -> Result<(ServeArgs, Vec<String>), ConfigError> {
-    parse(path).map_err(|reason| ConfigError::File {
-        path: path.into(),
-        reason,
-    })
+    parse(path).map_err(|reason| ConfigError::File { path: path.into(), reason })
 }
 
 fn parse(path: &Path) -> Result<(ServeArgs, Vec<String>), String> {
@@ -60,11 +55,7 @@ fn settings(file: Yaml) -> Result<Vec<Setting>, String> {
             None => settings.push((key, value)),
             Some((group, side)) => {
                 let pairs = pairs(value).ok_or_else(|| format!("{group} must be a mapping"))?;
-                settings.extend(
-                    pairs
-                        .into_iter()
-                        .map(|(key, value)| (flag(side, &key), value)),
-                );
+                settings.extend(pairs.into_iter().map(|(key, value)| (flag(side, &key), value)));
             }
         }
     }
@@ -74,10 +65,9 @@ fn settings(file: Yaml) -> Result<Vec<Setting>, String> {
 fn pairs(value: Yaml) -> Option<Vec<Setting>> {
     match value {
         Yaml::Null => Some(Vec::new()),
-        Yaml::Hash(pairs) => pairs
-            .into_iter()
-            .map(|(key, value)| Some((text(&key)?, value)))
-            .collect(),
+        Yaml::Hash(pairs) => {
+            pairs.into_iter().map(|(key, value)| Some((text(&key)?, value))).collect()
+        }
         _ => None,
     }
 }
@@ -124,9 +114,7 @@ fn text(value: &Yaml) -> Option<String> {
 
 fn warning(serve: &Command, name: &str) -> String {
     let listed = serve.get_arguments().filter(|arg| !arg.is_hide_set());
-    let listed: Vec<String> = listed
-        .filter_map(|arg| Some(arg.get_long()?.into()))
-        .collect();
+    let listed: Vec<String> = listed.filter_map(|arg| Some(arg.get_long()?.into())).collect();
     let suggestion = nearest(name, &listed).map(|flag| format!("; did you mean {flag}?"));
     let suggestion = suggestion.unwrap_or_default();
     format!("ignoring unknown setting {name}{suggestion}")
@@ -181,14 +169,8 @@ nmae: db2
         let (args, warnings) = read_text(text).expect("file should be valid");
         assert_eq!(args.member.name, "db1");
         assert_eq!(args.data_dir, None);
-        assert_eq!(
-            (args.heartbeat_interval, args.election_timeout),
-            (100, 1000)
-        );
-        assert_eq!(
-            args.listen_client_urls,
-            "http://localhost:1,http://localhost:2"
-        );
+        assert_eq!((args.heartbeat_interval, args.election_timeout), (100, 1000));
+        assert_eq!(args.listen_client_urls, "http://localhost:1,http://localhost:2");
         assert_eq!(args.watch_progress_notify_interval.as_secs(), 60);
         assert_eq!(args.member.initial_cluster_token, "42");
         assert!(!args.witness);
@@ -209,27 +191,13 @@ nmae: db2
             ("just text", "expected a mapping"),
             ("name: [", "while parsing"),
             ("name: {a: b}", "name must be a value"),
-            (
-                "peer-transport-security: 1",
-                "peer-transport-security must be a mapping",
-            ),
-            (
-                "heartbeat-interval: soon",
-                "invalid value 'soon' for '--heartbeat-interval",
-            ),
+            ("peer-transport-security: 1", "peer-transport-security must be a mapping"),
+            ("heartbeat-interval: soon", "invalid value 'soon' for '--heartbeat-interval"),
             ("witness: maybe", "unexpected value 'maybe' for '--witness'"),
-            (
-                "client-transport-security: {cert-file: a}",
-                "not provided: --key-file",
-            ),
+            ("client-transport-security: {cert-file: a}", "not provided: --key-file"),
         ] {
-            let error = read_text(text)
-                .map(drop)
-                .expect_err("file should be rejected");
-            assert!(
-                error.starts_with("--config-file: ") && error.contains(reason),
-                "{error}"
-            );
+            let error = read_text(text).map(drop).expect_err("file should be rejected");
+            assert!(error.starts_with("--config-file: ") && error.contains(reason), "{error}");
         }
         let missing = read(Path::new("/nonexistent")).expect_err("file should not exist");
         assert!(missing.to_string().contains("No such file"), "{missing}");

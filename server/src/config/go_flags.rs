@@ -65,10 +65,7 @@ mod tests {
             (&["--witness", ""], &["--witness", ""]),
             (&["--initial-cluster", "a="], &["--initial-cluster", "a="]),
             (&["--initial-cluster=a="], &["--initial-cluster=a="]),
-            (
-                &["--quota-backend-bytes", "-1"],
-                &["--quota-backend-bytes", "-1"],
-            ),
+            (&["--quota-backend-bytes", "-1"], &["--quota-backend-bytes", "-1"]),
             (&["-h"], &["-h"]),
             // An unknown flag is kept so that clap can suggest the intended flag.
             (&["-nmae="], &["--nmae="]),

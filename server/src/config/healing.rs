@@ -35,11 +35,7 @@ pub struct RepairArgs {
 impl RepairArgs {
     /// Returns this member's entry in the member file, or `None` if self-healing is disabled.
     pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Member>, StartError> {
-        if self.self_healing {
-            former_member(data_dir)
-        } else {
-            Ok(None)
-        }
+        if self.self_healing { former_member(data_dir) } else { Ok(None) }
     }
 
     /// Returns the scrub interval, or `None` if scrubbing is disabled.

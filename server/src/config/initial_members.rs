@@ -62,14 +62,10 @@ impl MemberArgs {
     ///
     /// Returns an error if the flags are inconsistent.
     pub fn initial_members(&self) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
-        let own_url = single_url(
-            "--initial-advertise-peer-urls",
-            &self.initial_advertise_peer_urls,
-        )?;
+        let own_url =
+            single_url("--initial-advertise-peer-urls", &self.initial_advertise_peer_urls)?;
         let initial_members = all(self, own_url)?;
-        let own = initial_members
-            .iter()
-            .find(|member| member.name == self.name);
+        let own = initial_members.iter().find(|member| member.name == self.name);
         let own = own.ok_or_else(|| not_in_cluster(self, &initial_members))?;
         Ok((own.clone(), initial_members))
     }
@@ -93,10 +89,7 @@ impl MemberArgs {
             peer_address: address.into(),
             is_witness: false,
         };
-        let named = self
-            .initial_cluster
-            .iter()
-            .flat_map(|list| split_list(list));
+        let named = self.initial_cluster.iter().flat_map(|list| split_list(list));
         let named = named.filter_map(|entry| initial_member_in(entry).ok());
         let others = named.filter(|other| other.id != id && other.name != own.name);
         let all = [own.clone()].into_iter().chain(others).collect();
@@ -133,9 +126,7 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
             });
         }
         if let Some(duplicate) = by_id.insert(member.id, member) {
-            return Err(ConfigError::Duplicate {
-                what: duplicate.peer_url,
-            });
+            return Err(ConfigError::Duplicate { what: duplicate.peer_url });
         }
     }
     Ok(by_id.into_values().collect())
@@ -145,9 +136,7 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
 /// started yet has an empty name.
 fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
     let named = entry.split_once('=');
-    let (name, url) = named.ok_or_else(|| ConfigError::BadEntry {
-        entry: entry.into(),
-    })?;
+    let (name, url) = named.ok_or_else(|| ConfigError::BadEntry { entry: entry.into() })?;
     let address = authority("--initial-cluster", url)?;
     Ok(InitialMember {
         id: replica_id(url),
@@ -159,10 +148,7 @@ fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
 }
 
 fn not_in_cluster(args: &MemberArgs, initial_members: &[InitialMember]) -> ConfigError {
-    ConfigError::NotInCluster {
-        name: args.name.clone(),
-        names: names(initial_members),
-    }
+    ConfigError::NotInCluster { name: args.name.clone(), names: names(initial_members) }
 }
 
 pub(crate) fn names(initial_members: &[InitialMember]) -> String {

@@ -70,11 +70,7 @@ pub struct ServeArgs {
     pub data_dir: Option<PathBuf>,
     /// Comma-separated URLs to listen on for client traffic. Use unix://PATH for a Unix domain
     /// socket.
-    #[arg(
-        long,
-        default_value = "http://localhost:2379",
-        help_heading = "Client API"
-    )]
+    #[arg(long, default_value = "http://localhost:2379", help_heading = "Client API")]
     pub listen_client_urls: String,
     /// URLs to listen on for HTTP client traffic [default: none]. If set, --listen-client-urls
     /// serve only gRPC.
@@ -104,11 +100,7 @@ pub struct ServeArgs {
     #[command(flatten, next_help_heading = "Client API")]
     pub access: AccessArgs,
     /// Comma-separated URLs to listen on for peer traffic.
-    #[arg(
-        long,
-        default_value = "http://localhost:2380",
-        help_heading = "Clustering"
-    )]
+    #[arg(long, default_value = "http://localhost:2380", help_heading = "Clustering")]
     pub listen_peer_urls: String,
     /// The certificates for https:// peer URLs.
     #[command(flatten, next_help_heading = "Peer TLS")]
@@ -156,12 +148,7 @@ pub struct ServeArgs {
     #[arg(long, default_value_t = 10_000, help_heading = "Storage")]
     pub snapshot_count: u64,
     /// Store size in bytes at which writes are rejected; 0 means 2 GiB.
-    #[arg(
-        long,
-        default_value_t = 0,
-        allow_negative_numbers = true,
-        help_heading = "Storage"
-    )]
+    #[arg(long, default_value_t = 0, allow_negative_numbers = true, help_heading = "Storage")]
     pub quota_backend_bytes: i64,
     /// How to interpret --auto-compaction-retention: periodic for a duration, revision for a number
     /// of revisions.
@@ -239,9 +226,7 @@ impl ServeArgs {
 fn log_level(text: &str) -> Result<tracing::Level, String> {
     match text {
         "dpanic" | "panic" | "fatal" => Ok(tracing::Level::ERROR),
-        _ => text
-            .parse()
-            .map_err(|_| "expected error, warn, info, debug or trace".into()),
+        _ => text.parse().map_err(|_| "expected error, warn, info, debug or trace".into()),
     }
 }
 
@@ -365,26 +350,16 @@ impl Config {
         let listen_urls = url_list("--listen-peer-urls", &args.listen_peer_urls)?;
         let cipher_suites = args.ciphers.suites()?;
         let peer_tls = peer_tls(listen_urls[0], args, &cipher_suites)?;
-        let new_members: &[InitialMember] = if is_initialized {
-            &[]
-        } else {
-            &initial_members
-        };
+        let new_members: &[InitialMember] = if is_initialized { &[] } else { &initial_members };
         check_schemes(&listen_urls, new_members)?;
         let client_ports = client_ports::from_args(args, &data_dir, &cipher_suites)?;
         let peer_certificates = peer_tls.as_ref().map(|_| &args.peer_certificates);
-        let advertised = args
-            .advertise_client_urls
-            .as_ref()
-            .unwrap_or(&args.listen_client_urls);
+        let advertised = args.advertise_client_urls.as_ref().unwrap_or(&args.listen_client_urls);
         let advertised = url_list("--advertise-client-urls", advertised)?
             .into_iter()
             .map(|url| match socket(url) {
                 Some(_) => Ok(url.into()),
-                None => Ok(advertised::url(
-                    parse("--advertise-client-urls", url)?,
-                    &own,
-                )),
+                None => Ok(advertised::url(parse("--advertise-client-urls", url)?, &own)),
             })
             .collect::<Result<_, _>>()?;
         if !is_initialized && joins && args.join.is_none() && initial_members.len() == 1 {
@@ -472,9 +447,7 @@ fn peer_tls(
 
 fn peer_addresses(listen_urls: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
     let flag = "--listen-peer-urls";
-    let resolved = listen_urls
-        .iter()
-        .map(|url| resolve(flag, authority(flag, url)?));
+    let resolved = listen_urls.iter().map(|url| resolve(flag, authority(flag, url)?));
     // Several URLs may resolve to the same address, which can be bound only once.
     let mut addresses = Vec::new();
     for address in resolved {
@@ -493,10 +466,9 @@ fn check_schemes(listen_urls: &[&str], members: &[InitialMember]) -> Result<(), 
     let mut all = listen_urls.iter().copied().chain(members);
     match all.find(|url| is_tls(url) != is_tls(listen_urls[0])) {
         None => Ok(()),
-        Some(other) => Err(ConfigError::SchemeMismatch {
-            listens: listen_urls[0].into(),
-            other: other.into(),
-        }),
+        Some(other) => {
+            Err(ConfigError::SchemeMismatch { listens: listen_urls[0].into(), other: other.into() })
+        }
     }
 }
 
@@ -504,10 +476,7 @@ fn check_timing(args: &ServeArgs) -> Result<(), ConfigError> {
     let heartbeat = args.heartbeat_interval;
     let election = args.election_timeout;
     if election < 5 * heartbeat {
-        return Err(ConfigError::Timing {
-            heartbeat,
-            election,
-        });
+        return Err(ConfigError::Timing { heartbeat, election });
     }
     Ok(())
 }
@@ -524,15 +493,8 @@ fn name_witnesses(
     args: &ServeArgs,
     initial_members: &mut [InitialMember],
 ) -> Result<(), ConfigError> {
-    for name in args
-        .initial_witnesses
-        .iter()
-        .flat_map(|list| split_list(list))
-    {
-        match initial_members
-            .iter_mut()
-            .find(|member| member.name == name)
-        {
+    for name in args.initial_witnesses.iter().flat_map(|list| split_list(list)) {
+        match initial_members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.is_witness = true,
             None => {
                 let name = name.into();

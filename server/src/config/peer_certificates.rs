@@ -34,11 +34,7 @@ pub struct PeerCertificateArgs {
     pub peer_cert_allowed_cn: Option<String>,
     /// Comma-separated host names or IP addresses; a peer certificate must be valid for one of
     /// them.
-    #[arg(
-        long,
-        requires = "peer_cert_file",
-        conflicts_with = "peer_cert_allowed_cn"
-    )]
+    #[arg(long, requires = "peer_cert_file", conflicts_with = "peer_cert_allowed_cn")]
     pub peer_cert_allowed_hostname: Option<String>,
     /// Certificate revocation list for peer certificates (PEM or DER); reloaded for each
     /// connection.
@@ -76,10 +72,7 @@ impl PeerCertificateArgs {
         let (Some(server), Some(trusted)) = (server, self.peer_trusted_ca_file.clone()) else {
             return self.peer_auto_tls.then(|| auto_tls::tls(provider));
         };
-        let client = self
-            .peer_client_cert_file
-            .clone()
-            .zip(self.peer_client_key_file.clone());
+        let client = self.peer_client_cert_file.clone().zip(self.peer_client_key_file.clone());
         let tls = PeerTls {
             client: client.unwrap_or_else(|| server.clone()),
             server,

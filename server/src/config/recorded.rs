@@ -25,10 +25,9 @@ pub(super) struct Recorded {
 pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>, ConfigError> {
     let former = args.healing.former_member(data_dir);
     let former = former.map_err(|error| match &error {
-        StartError::Io { source, .. } => ConfigError::MemberFile {
-            reason: error.to_string(),
-            hint: remedy(source),
-        },
+        StartError::Io { source, .. } => {
+            ConfigError::MemberFile { reason: error.to_string(), hint: remedy(source) }
+        }
         _ => ConfigError::NoVolume(error.to_string()),
     })?;
     let flag = &args.member.initial_advertise_peer_urls;
@@ -37,11 +36,7 @@ pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>
             let id = identity.replica;
             // Reading the log takes time, so avoid it if the flag has the original address.
             let from_log = || {
-                if replica_id(flag) == id {
-                    None
-                } else {
-                    in_log(data_dir, id)
-                }
+                if replica_id(flag) == id { None } else { in_log(data_dir, id) }
             };
             (id, former.filter(|own| own.id == id).or_else(from_log))
         }

@@ -30,10 +30,7 @@ pub(super) fn retention(
     mode: CompactionMode,
     text: &str,
 ) -> Result<Option<Retention>, ConfigError> {
-    let bad = |wanted| ConfigError::Retention {
-        text: text.into(),
-        wanted,
-    };
+    let bad = |wanted| ConfigError::Retention { text: text.into(), wanted };
     let number = text.parse::<u32>().ok();
     if text.is_empty() || number == Some(0) {
         return Ok(None);
@@ -71,12 +68,9 @@ mod tests {
         ] {
             assert_eq!(retention(mode, text), Ok(expected), "{text}");
         }
-        for (mode, text) in [
-            (Periodic, "-1"),
-            (Periodic, "soon"),
-            (Periodic, "0s"),
-            (Revision, "1h"),
-        ] {
+        for (mode, text) in
+            [(Periodic, "-1"), (Periodic, "soon"), (Periodic, "0s"), (Revision, "1h")]
+        {
             assert!(retention(mode, text).is_err(), "{text}");
         }
     }

@@ -63,10 +63,7 @@ fn checkpoint_gate_accepts_go_booleans_and_reports_other_values() {
 fn client_url_can_be_a_unix_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
     let config = config(&[urls]).expect("flags should be valid");
-    let addresses = config
-        .client_ports
-        .iter()
-        .map(|port| port.address.to_string());
+    let addresses = config.client_ports.iter().map(|port| port.address.to_string());
     let expected = ["unix:///run/db.sock", "127.0.0.1:1", "unix://db:2379"];
     assert_eq!(addresses.collect::<Vec<_>>(), expected);
     assert_eq!(config.client_urls[0], "unix:///run/db.sock");
@@ -118,10 +115,7 @@ fn duplicate_listen_address_is_bound_once() {
         "--listen-client-urls=http://[::1]:2,http://[0::1]:2",
     ]);
     let config = config.expect("flags should be valid");
-    assert_eq!(
-        (config.peer_addresses.len(), config.client_ports.len()),
-        (1, 1)
-    );
+    assert_eq!((config.peer_addresses.len(), config.client_ports.len()), (1, 1));
 }
 
 #[test]
@@ -140,10 +134,7 @@ fn extra_commas_are_ignored() {
     ]);
     let config = config.expect("flags should be valid");
     assert_eq!(config.initial_members.len(), 2);
-    assert_eq!(
-        config.client_urls,
-        ["http://localhost:1", "http://localhost:2"]
-    );
+    assert_eq!(config.client_urls, ["http://localhost:1", "http://localhost:2"]);
 }
 
 /// `member add` prints an empty name for a member that hasn't started.
@@ -153,18 +144,13 @@ fn unstarted_members_may_have_no_name() {
     let flags = ["--name", "d", "--initial-cluster-state", "existing"];
     let peer = ["--initial-advertise-peer-urls", "http://h:4"];
     let config = config(&[&flags[..], &peer, &["--initial-cluster", all]].concat());
-    assert_eq!(
-        config.expect("flags should be valid").initial_members.len(),
-        4
-    );
+    assert_eq!(config.expect("flags should be valid").initial_members.len(), 4);
 }
 
 #[test]
 fn initial_witnesses_are_needed_only_for_bootstrap() {
-    let initial_members = [
-        "--initial-cluster",
-        "default=http://localhost:2380,b=http://h:1,c=http://h:2",
-    ];
+    let initial_members =
+        ["--initial-cluster", "default=http://localhost:2380,b=http://h:1,c=http://h:2"];
     let with = |flags: &[&str]| config(&[&initial_members, flags].concat()).unwrap();
     let config = with(&["--initial-witnesses", "b, c"]);
     let is_witness = |member: &InitialMember| member.is_witness == (member.name != "default");
@@ -178,46 +164,26 @@ fn initial_witnesses_are_needed_only_for_bootstrap() {
 fn invalid_flags_report_the_reason() {
     let members = "a=http://h1:2380,b=http://h2:2380";
     let cases: &[(&[&str], &str)] = &[
-        (
-            &["--initial-cluster", members],
-            "no entry for --name \"default\" (members: ",
-        ),
+        (&["--initial-cluster", members], "no entry for --name \"default\" (members: "),
         (
             &["--name", "a", "--initial-cluster", members],
             "has a=http://h1:2380, but --initial-advertise-peer-urls",
         ),
         (&["--initial-cluster", "a"], "\"a\" is not of the form"),
+        (&["--initial-cluster", "a=http://h:1,a=http://h:2"], "a is listed twice"),
         (
-            &["--initial-cluster", "a=http://h:1,a=http://h:2"],
-            "a is listed twice",
-        ),
-        (
-            &[
-                "--name",
-                "c",
-                "--initial-cluster",
-                "a=http://h:1,b=http://h:1",
-            ],
+            &["--name", "c", "--initial-cluster", "a=http://h:1,b=http://h:1"],
             "http://h:1 is listed twice",
         ),
         (
             &["--listen-client-urls", "localhost:2379"],
             "--listen-client-urls: \"localhost:2379\" is not a valid URL",
         ),
-        (
-            &["--listen-client-urls", "http://localhost"],
-            "is not a valid URL",
-        ),
+        (&["--listen-client-urls", "http://localhost"], "is not a valid URL"),
         (&["--listen-client-urls", ","], "is not a valid URL"),
         (&["--listen-client-urls", "unix://"], "is not a valid URL"),
-        (
-            &["--listen-client-urls", "unixs://db.sock"],
-            "requires a certificate; set --cert-file",
-        ),
-        (
-            &["--listen-client-urls", "http://localhost:99999"],
-            "is not a valid URL",
-        ),
+        (&["--listen-client-urls", "unixs://db.sock"], "requires a certificate; set --cert-file"),
+        (&["--listen-client-urls", "http://localhost:99999"], "is not a valid URL"),
         (
             &["--listen-client-urls", "https://localhost:2379"],
             "\"https://localhost:2379\" requires a certificate; set --cert-file and --key-file, \
@@ -228,22 +194,12 @@ fn invalid_flags_report_the_reason() {
             "requires a certificate; set --peer-cert-file, --peer-key-file and",
         ),
         (
-            &[
-                "--listen-peer-urls",
-                "https://localhost:2380",
-                "--peer-auto-tls",
-            ],
+            &["--listen-peer-urls", "https://localhost:2380", "--peer-auto-tls"],
             "\"http://localhost:2380\"; either all peer URLs must use https://",
         ),
+        (&["--initial-advertise-peer-urls", "http://h:1,http://h:2"], "contains several URLs"),
         (
-            &["--initial-advertise-peer-urls", "http://h:1,http://h:2"],
-            "contains several URLs",
-        ),
-        (
-            &[
-                "--listen-peer-urls",
-                "http://localhost:1,https://localhost:2",
-            ],
+            &["--listen-peer-urls", "http://localhost:1,https://localhost:2"],
             "\"https://localhost:2\"; either all peer URLs must use https://",
         ),
         (&["--election-timeout", "100"], "at least five times"),
@@ -251,10 +207,7 @@ fn invalid_flags_report_the_reason() {
             &["--initial-witnesses", "b"],
             "has \"b\", which is not in --initial-cluster (members: default)",
         ),
-        (
-            &["--initial-witnesses", "default"],
-            "no member could become leader",
-        ),
+        (&["--initial-witnesses", "default"], "no member could become leader"),
         (&["--witness"], "does not list \"default\""),
         (
             &[
@@ -266,12 +219,7 @@ fn invalid_flags_report_the_reason() {
             "this member, \"default\"; start it with --witness",
         ),
         (
-            &[
-                "--data-dir",
-                "/nonexistent/x",
-                "--initial-cluster-state",
-                "existing",
-            ],
+            &["--data-dir", "/nonexistent/x", "--initial-cluster-state", "existing"],
             "lists only this member",
         ),
     ];

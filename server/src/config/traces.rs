@@ -109,12 +109,7 @@ mod tests {
         let matches = serve.try_get_matches_from(line.split_whitespace())?;
         let config = TraceArgs::from_arg_matches(&matches)?.config();
         Ok(config.map(|config| {
-            (
-                config.collector.to_string(),
-                config.service,
-                config.instance,
-                config.sampling_ratio,
-            )
+            (config.collector.to_string(), config.service, config.instance, config.sampling_ratio)
         }))
     }
 
@@ -130,15 +125,8 @@ mod tests {
         let given = ("http://[::1]:1/".into(), "s".into(), Some("i".into()), 0.25);
         assert_eq!(read(line), Some(given));
         assert_eq!(read(&line.replace("--", "--experimental-")), read(line));
-        for wrong in [
-            "sampling-rate=1000001",
-            "address=host",
-            "address=https://host:1",
-        ] {
-            assert!(
-                config(&format!("--distributed-tracing-{wrong}")).is_err(),
-                "{wrong}"
-            );
+        for wrong in ["sampling-rate=1000001", "address=host", "address=https://host:1"] {
+            assert!(config(&format!("--distributed-tracing-{wrong}")).is_err(), "{wrong}");
         }
     }
 }

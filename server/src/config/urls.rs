@@ -8,9 +8,7 @@ use super::ConfigError;
 
 /// Splits a comma-separated flag value, ignoring empty items.
 pub(crate) fn split_list(flag: &str) -> impl Iterator<Item = &str> {
-    flag.split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
+    flag.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
 /// Returns the only URL in a flag.
@@ -26,14 +24,7 @@ pub(crate) fn single_url<'a>(flag: &'static str, urls: &'a str) -> Result<&'a st
 /// Returns the URLs in a flag value, or an error if the value contains no URL.
 pub(super) fn url_list<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
     let urls: Vec<&str> = split_list(text).collect();
-    if urls.is_empty() {
-        Err(ConfigError::BadUrl {
-            flag,
-            url: text.into(),
-        })
-    } else {
-        Ok(urls)
-    }
+    if urls.is_empty() { Err(ConfigError::BadUrl { flag, url: text.into() }) } else { Ok(urls) }
 }
 
 /// An address on which the server listens.
@@ -78,20 +69,14 @@ impl Url<'_> {
 
 /// Parses a URL.
 pub(crate) fn parse<'a>(flag: &'static str, url: &'a str) -> Result<Url<'a>, ConfigError> {
-    let bad = || ConfigError::BadUrl {
-        flag,
-        url: url.into(),
-    };
+    let bad = || ConfigError::BadUrl { flag, url: url.into() };
     let (scheme, rest) = url.trim().split_once("://").ok_or_else(bad)?;
     let authority = rest.strip_suffix('/').unwrap_or(rest);
     let (host, port) = authority.rsplit_once(':').ok_or_else(bad)?;
     let valid = is_host(host) && port.parse::<u16>().is_ok();
     let scheme = scheme.to_ascii_lowercase();
     match &scheme[..] {
-        "http" | "https" if valid => Ok(Url {
-            is_tls: scheme == "https",
-            authority,
-        }),
+        "http" | "https" if valid => Ok(Url { is_tls: scheme == "https", authority }),
         _ => Err(bad()),
     }
 }
@@ -119,23 +104,13 @@ fn is_host(host: &str) -> bool {
 
 /// Resolves a `host:port` to a socket address.
 pub(super) fn resolve(flag: &'static str, address: &str) -> Result<SocketAddr, ConfigError> {
-    let unresolved = |reason: String| ConfigError::Unresolved {
-        flag,
-        address: address.into(),
-        reason,
-    };
-    let found: Vec<SocketAddr> = address
-        .to_socket_addrs()
-        .map_err(|error| unresolved(error.to_string()))?
-        .collect();
+    let unresolved =
+        |reason: String| ConfigError::Unresolved { flag, address: address.into(), reason };
+    let found: Vec<SocketAddr> =
+        address.to_socket_addrs().map_err(|error| unresolved(error.to_string()))?.collect();
     // Prefer IPv4, because most clients try it first.
-    let first = found
-        .iter()
-        .find(|address| address.is_ipv4())
-        .or(found.first());
-    first
-        .copied()
-        .ok_or_else(|| unresolved("unknown host".into()))
+    let first = found.iter().find(|address| address.is_ipv4()).or(found.first());
+    first.copied().ok_or_else(|| unresolved("unknown host".into()))
 }
 
 #[cfg(test)]
@@ -147,19 +122,9 @@ mod tests {
         for host in ["h", "a_b", "db-1.local.", "10.0.0.1", "[::1]", "1a"] {
             assert!(is_host(host), "{host}");
         }
-        for host in [
-            "",
-            ".",
-            "a..b",
-            "a b",
-            "h:1",
-            "u@h",
-            "10.0.0",
-            "10.0.0.256",
-            "::1",
-            "[::1",
-            "[h]",
-        ] {
+        for host in
+            ["", ".", "a..b", "a b", "h:1", "u@h", "10.0.0", "10.0.0.256", "::1", "[::1", "[h]"]
+        {
             assert!(!is_host(host), "{host}");
         }
     }

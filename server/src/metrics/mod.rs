@@ -130,18 +130,12 @@ impl Metrics {
         Arc::new(Self {
             requests: RequestMetrics::new(&registrar, is_extensive),
             peers: PeerMetrics::new(&registrar),
-            has_leader: registrar.gauge(
-                "etcd_server_has_leader",
-                "1 if this member has a leader, otherwise 0.",
-            ),
-            is_leader: registrar.gauge(
-                "etcd_server_is_leader",
-                "1 if this member is the leader, otherwise 0.",
-            ),
-            is_learner: registrar.gauge(
-                "etcd_server_is_learner",
-                "1 if this member is a learner, otherwise 0.",
-            ),
+            has_leader: registrar
+                .gauge("etcd_server_has_leader", "1 if this member has a leader, otherwise 0."),
+            is_leader: registrar
+                .gauge("etcd_server_is_leader", "1 if this member is the leader, otherwise 0."),
+            is_learner: registrar
+                .gauge("etcd_server_is_learner", "1 if this member is a learner, otherwise 0."),
             leader_changes: registrar.counter(
                 "etcd_server_leader_changes_seen_total",
                 "Total number of leader changes seen.",
@@ -151,18 +145,12 @@ impl Metrics {
                 "etcd_server_proposals_committed_total",
                 "Index of the last committed entry.",
             ),
-            applied: registrar.gauge(
-                "etcd_server_proposals_applied_total",
-                "Index of the last applied entry.",
-            ),
-            pending: registrar.gauge(
-                "etcd_server_proposals_pending",
-                "Current number of pending proposals.",
-            ),
-            failed: registrar.counter(
-                "etcd_server_proposals_failed_total",
-                "Total number of failed proposals.",
-            ),
+            applied: registrar
+                .gauge("etcd_server_proposals_applied_total", "Index of the last applied entry."),
+            pending: registrar
+                .gauge("etcd_server_proposals_pending", "Current number of pending proposals."),
+            failed: registrar
+                .counter("etcd_server_proposals_failed_total", "Total number of failed proposals."),
             store: OnceLock::new(),
             flushes: flushes.with_label_values::<&str>(&[]),
             registry: registrar,
@@ -193,10 +181,8 @@ impl Metrics {
                 reader: Mutex::default(),
                 size,
                 size_in_use,
-                file_size: registrar.gauge(
-                    "little_raft_store_file_size_bytes",
-                    "Size of the store file in bytes.",
-                ),
+                file_size: registrar
+                    .gauge("little_raft_store_file_size_bytes", "Size of the store file in bytes."),
                 keys: registrar.gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
             }
         });
@@ -205,15 +191,8 @@ impl Metrics {
 
     /// Releases the store so that it can be reopened and registered again.
     pub fn remove_store(&self) {
-        if let Some(reader) = self
-            .store
-            .get()
-            .and_then(|store| store.reader.lock().take())
-        {
-            let removed = self
-                .registry
-                .0
-                .unregister(Box::new(reader.commit_seconds()));
+        if let Some(reader) = self.store.get().and_then(|store| store.reader.lock().take()) {
+            let removed = self.registry.0.unregister(Box::new(reader.commit_seconds()));
             removed.expect("histogram should have been registered with the store");
         }
     }
@@ -279,11 +258,7 @@ impl Metrics {
             store.file_size.set(signed(reader.file_bytes()));
             store.keys.set(signed(reader.live_keys()));
         }
-        for member in status
-            .members
-            .iter()
-            .filter(|member| member.id != status.id)
-        {
+        for member in status.members.iter().filter(|member| member.id != status.id) {
             // Create the peer's series so that they are exported before any traffic occurs.
             self.peers.get(member.id);
         }

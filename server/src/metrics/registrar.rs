@@ -24,9 +24,7 @@ impl Registrar {
         #[cfg(target_os = "linux")]
         registrar
             .0
-            .register(Box::new(
-                prometheus::process_collector::ProcessCollector::for_self(),
-            ))
+            .register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))
             .expect("metric names should be unique");
         registrar
     }

@@ -249,17 +249,12 @@ mod tests {
     #[tokio::test]
     async fn request_limit_closes_the_busiest_connection() {
         let registry = AnonymousConnections::new();
-        let [user, modest, busy] = [
-            registry.add(None).await,
-            registry.add(None).await,
-            registry.add(None).await,
-        ];
+        let [user, modest, busy] =
+            [registry.add(None).await, registry.add(None).await, registry.add(None).await];
         let _before_authentication = user.count_request();
         user.mark_authenticated();
         let requests = |auth_state: &Arc<AuthState>| -> Vec<_> {
-            (0..REQUESTS_MAX)
-                .map(|_| auth_state.count_request())
-                .collect()
+            (0..REQUESTS_MAX).map(|_| auth_state.count_request()).collect()
         };
         drop(requests(&modest));
         let _in_flight = [requests(&user), requests(&busy)];

@@ -163,10 +163,7 @@ mod tests {
     async fn slow_client_receives_all_data_in_order() {
         let (mut server, mut peer) = connect();
         let sizes = [10, BUFFER_BYTES_MAX, 10, 3 * BUFFER_BYTES_MAX, 10];
-        let sent: Vec<Vec<u8>> = (0..)
-            .zip(sizes)
-            .map(|(byte, size)| vec![byte; size])
-            .collect();
+        let sent: Vec<Vec<u8>> = (0..).zip(sizes).map(|(byte, size)| vec![byte; size]).collect();
         let send = async {
             for response in &sent {
                 server.write_all(response).await?;

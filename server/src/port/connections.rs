@@ -141,10 +141,7 @@ impl ClientLimits {
         };
         let auth_state = self.anonymous.add(address).await;
         Connection {
-            origin: Origin {
-                address,
-                connection: auth_state.number(),
-            },
+            origin: Origin { address, connection: auth_state.number() },
             auth_state,
             request_budget: self.request_budget.for_new_connection(),
             response_budget: self.response_budget.for_new_connection(),
@@ -174,9 +171,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Returns the connection stored in a request's extensions.
     pub fn from_extensions(extensions: &Extensions) -> &Self {
-        extensions
-            .get()
-            .expect("every request should have a connection")
+        extensions.get().expect("every request should have a connection")
     }
 }
 
@@ -257,11 +252,7 @@ impl AsyncRead for Client {
             self.pause = None;
         }
         let before = buffer.filled().len();
-        let Self {
-            stream,
-            authority_filter,
-            ..
-        } = &mut *self;
+        let Self { stream, authority_filter, .. } = &mut *self;
         ready!(authority_filter.poll_read(Pin::new(stream), context, buffer))?;
         if self.connection.auth_state.is_anonymous() {
             self.bytes_since_pause += buffer.filled().len() - before;
@@ -325,29 +316,16 @@ mod tests {
             is_self_signed: true,
         };
         let handshakes = Handshakes::new(certificates, vec!["localhost".into()], false);
-        let port = TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port should be available");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
         let _clients = accept(
             port,
             Some(handshakes.expect("certificate should be generated")),
             client_limits(100),
         );
-        let mut silent = TcpStream::connect(address)
-            .await
-            .expect("server should be listening");
+        let mut silent = TcpStream::connect(address).await.expect("server should be listening");
         let started_at = Instant::now();
-        assert_eq!(
-            silent
-                .read(&mut [0])
-                .await
-                .expect("connection should close cleanly"),
-            0
-        );
-        assert_eq!(
-            started_at.elapsed().as_secs(),
-            FIRST_REQUEST_TIMEOUT.as_secs()
-        );
+        assert_eq!(silent.read(&mut [0]).await.expect("connection should close cleanly"), 0);
+        assert_eq!(started_at.elapsed().as_secs(), FIRST_REQUEST_TIMEOUT.as_secs());
     }
 }

@@ -25,9 +25,7 @@ impl Handler {
         F: Future<Output = Response> + Send + 'static,
     {
         let state = Arc::new(state);
-        Self(Arc::new(move |request| {
-            Box::pin(handle(Arc::clone(&state), request).map(Ok))
-        }))
+        Self(Arc::new(move |request| Box::pin(handle(Arc::clone(&state), request).map(Ok))))
     }
 
     /// Creates a handler from a service that is always ready, such as a router or a gRPC service.

@@ -136,11 +136,7 @@ impl ConnectionState {
         self: Arc<Self>,
         mut request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response, Infallible>> {
-        let Connection {
-            auth_state,
-            request_budget,
-            ..
-        } = &self.connection;
+        let Connection { auth_state, request_budget, .. } = &self.connection;
         let anonymous = auth_state.count_request().map(Arc::new);
         let framing = if is_grpc(&request) {
             self.uses_grpc.store(true, Ordering::Relaxed);
@@ -215,12 +211,7 @@ fn until_sent(body: Body, guard: Arc<RequestGuard>) -> Body {
         }
     }
     Body::new(body.map_frame(move |frame| {
-        frame.map_data(|bytes| {
-            Bytes::from_owner(Unsent {
-                bytes,
-                _guard: Arc::clone(&guard),
-            })
-        })
+        frame.map_data(|bytes| Bytes::from_owner(Unsent { bytes, _guard: Arc::clone(&guard) }))
     }))
 }
 
@@ -247,13 +238,9 @@ mod tests {
     /// Sends `bytes`, reads `response_bytes` bytes, and returns whether the server then disconnects
     /// within twice the first-request timeout.
     async fn is_disconnected(bytes: &[u8], response_bytes: usize) -> bool {
-        let port = TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port should be available");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
-        let mut peer = TcpStream::connect(address)
-            .await
-            .expect("server should be listening");
+        let mut peer = TcpStream::connect(address).await.expect("server should be listening");
         peer.write_all(bytes).await.expect("write should succeed");
         let client = accept(port, None, client_limits(100)).next().await;
         let client = client.expect("client should be accepted");

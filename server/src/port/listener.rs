@@ -78,10 +78,7 @@ impl Socket {
             // Any error other than a missing file is reported by `bind` below.
             Err(_) => {}
         }
-        Ok(Self {
-            listener: UnixListener::bind(path)?,
-            path: path.into(),
-        })
+        Ok(Self { listener: UnixListener::bind(path)?, path: path.into() })
     }
 }
 
@@ -106,10 +103,7 @@ mod tests {
             Ok(_) => panic!("{} was replaced", path.display()),
             Err(error) => error.to_string(),
         };
-        assert_eq!(
-            bind_error(&file).await,
-            "the path exists and is not a socket"
-        );
+        assert_eq!(bind_error(&file).await, "the path exists and is not a socket");
         assert_eq!(fs::read(&file).ok(), Some(b"text".into()));
 
         let stale = UnixListener::bind(&socket).expect("socket path should be free");
@@ -117,9 +111,7 @@ mod tests {
         assert!(in_use.contains("already in use"), "{in_use}");
         drop(stale);
         assert!(socket.exists(), "socket file should outlive its listener");
-        let replacement = Socket::new(&socket)
-            .await
-            .expect("stale socket should be replaced");
+        let replacement = Socket::new(&socket).await.expect("stale socket should be replaced");
         drop(replacement);
         assert!(!socket.exists(), "socket file should be removed on drop");
     }

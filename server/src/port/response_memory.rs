@@ -91,10 +91,7 @@ impl MemoryBudget {
             0 => None,
             kib => Some(take(&self.connection, kib as usize).await),
         };
-        MemoryPermit {
-            connection,
-            ..MemoryPermit::default()
-        }
+        MemoryPermit { connection, ..MemoryPermit::default() }
     }
 
     /// Reserves memory without waiting, for a response that has already been allocated.
@@ -215,10 +212,7 @@ impl MemoryPermit {
     /// Marks the permit as belonging to a stream. The full reservation is then kept after a small
     /// chunk, because the next chunk may be large.
     pub fn for_stream(self) -> Self {
-        Self {
-            is_for_stream: true,
-            ..self
-        }
+        Self { is_for_stream: true, ..self }
     }
 
     /// Attaches this permit to the response, for [`hold`].
@@ -281,8 +275,7 @@ struct UnreadResponse {
 
 impl UnreadResponse {
     fn is_stalled(&self) -> bool {
-        self.idle_since
-            .is_some_and(|since| since.elapsed() > STALL_TIMEOUT)
+        self.idle_since.is_some_and(|since| since.elapsed() > STALL_TIMEOUT)
     }
 
     fn poll_frame(
@@ -389,10 +382,8 @@ mod tests {
         let first = MemoryBudget::new();
         let connections: Vec<MemoryBudget> =
             (0..2000).map(|_| first.for_new_connection()).collect();
-        let permits: Vec<MemoryPermit> = connections
-            .iter()
-            .map_while(|budget| budget.try_take(MIB - 1))
-            .collect();
+        let permits: Vec<MemoryPermit> =
+            connections.iter().map_while(|budget| budget.try_take(MIB - 1)).collect();
         assert_eq!(permits.len(), TOTAL_KIB / 1024);
         assert!(first.try_take(0).is_none());
         first.take_for_keys(ONE_KEY_KIB).await;
@@ -401,9 +392,7 @@ mod tests {
     #[tokio::test]
     async fn unread_chunk_does_not_retain_the_response() {
         let response = Bytes::from(vec![0; MIB as usize]);
-        let permit = MemoryBudget::new()
-            .try_take(MIB)
-            .expect("budget should be available");
+        let permit = MemoryBudget::new().try_take(MIB).expect("budget should be available");
         let mut body = EvictableBody::new(Body::from(response.clone()), permit);
         let chunk = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         drop(body);
@@ -424,12 +413,7 @@ mod tests {
         // The oldest response is read slowly but continuously.
         let reading = async {
             loop {
-                assert!(
-                    read(&mut slow)
-                        .await
-                        .expect("body should have more data")
-                        .is_ok()
-                );
+                assert!(read(&mut slow).await.expect("body should have more data").is_ok());
                 tokio::time::sleep(STALL_TIMEOUT / 10).await;
             }
         };
@@ -440,29 +424,11 @@ mod tests {
             }
             () = reading => unreachable!("the read loop never ends"),
         }
-        assert!(
-            started_at.elapsed() > STALL_TIMEOUT,
-            "evicted before the grace period ended"
-        );
-        assert!(
-            read(&mut slow)
-                .await
-                .expect("body should have more data")
-                .is_ok()
-        );
-        assert!(
-            read(&mut bodies[0])
-                .await
-                .expect("body should yield an error")
-                .is_err()
-        );
+        assert!(started_at.elapsed() > STALL_TIMEOUT, "evicted before the grace period ended");
+        assert!(read(&mut slow).await.expect("body should have more data").is_ok());
+        assert!(read(&mut bodies[0]).await.expect("body should yield an error").is_err());
         // Only as many responses as necessary are evicted.
         let last = bodies.last_mut().expect("list should not be empty");
-        assert!(
-            read(last)
-                .await
-                .expect("body should have more data")
-                .is_ok()
-        );
+        assert!(read(last).await.expect("body should have more data").is_ok());
     }
 }

@@ -89,11 +89,7 @@ impl Handshakes {
             generate(&certificates, names)?;
         }
         server_config(&certificates)?;
-        Ok(Self {
-            certificates,
-            allows_plaintext,
-            warnings: Warnings::default(),
-        })
+        Ok(Self { certificates, allows_plaintext, warnings: Warnings::default() })
     }
 
     /// Performs a TLS handshake if the port requires TLS or the client initiates a handshake. On
@@ -132,15 +128,8 @@ async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
     let mut first = [0];
     let mut peek = |socket: BorrowedFd<'_>| Ok(recv(socket, &mut first, RecvFlags::PEEK)?.0);
     let count = match stream {
-        Either::Left(port) => {
-            port.async_io(Interest::READABLE, || peek(port.as_fd()))
-                .await
-        }
-        Either::Right(socket) => {
-            socket
-                .async_io(Interest::READABLE, || peek(socket.as_fd()))
-                .await
-        }
+        Either::Left(port) => port.async_io(Interest::READABLE, || peek(port.as_fd())).await,
+        Either::Right(socket) => socket.async_io(Interest::READABLE, || peek(socket.as_fd())).await,
     };
     Ok(count? > 0 && first == [HANDSHAKE])
 }
@@ -184,9 +173,7 @@ fn generate(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
 
 /// Returns a hint for a failed handshake, or an empty string.
 fn hint(error: &io::Error) -> &'static str {
-    let error = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<Error>());
+    let error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     if let Some(hint) = error.and_then(unsupported_hint) {
         return hint;
     }

@@ -70,10 +70,7 @@ fn missing_attributes(
 }
 
 fn warn_no_leader(members: &[Member]) {
-    let addresses: Vec<_> = members
-        .iter()
-        .map(|member| member.address.as_str())
-        .collect();
+    let addresses: Vec<_> = members.iter().map(|member| member.address.as_str()).collect();
     tracing::warn!(
         "there is no leader; a majority of the members must be running and able to reach each \
          other at {}",

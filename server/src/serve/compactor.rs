@@ -37,10 +37,7 @@ pub async fn run(api: Arc<Api>, retention: Retention) {
             continue;
         }
         if revision > api.reader.compacted() {
-            let request = CompactionRequest {
-                revision,
-                physical: false,
-            };
+            let request = CompactionRequest { revision, physical: false };
             if let Err(status) = api.node.propose(Kind::Compact(request)).await {
                 tracing::warn!(%status, revision, "automatic compaction failed; will retry");
                 continue;
@@ -69,21 +66,10 @@ impl History {
             Retention::Time(time) => {
                 let interval = (time.min(PERIOD_MAX) / SAMPLES_PER_PERIOD).max(SAMPLE_INTERVAL_MIN);
                 let samples = time.as_nanos().div_ceil(interval.as_nanos());
-                (
-                    interval,
-                    usize::try_from(samples)
-                        .unwrap_or(usize::MAX)
-                        .saturating_add(1),
-                )
+                (interval, usize::try_from(samples).unwrap_or(usize::MAX).saturating_add(1))
             }
         };
-        Self {
-            retention,
-            interval,
-            samples: VecDeque::new(),
-            samples_max,
-            wait: 0,
-        }
+        Self { retention, interval, samples: VecDeque::new(), samples_max, wait: 0 }
     }
 
     /// Records the current revision and returns the revision to compact to, if a compaction is due.

@@ -44,11 +44,8 @@ struct User {
 
 /// Returns the dashboard's router.
 pub fn router(api: &Arc<Api>, config: &Config) -> Router {
-    let members = Members {
-        api: Arc::clone(api),
-        connection: connection(config),
-        user: Arc::default(),
-    };
+    let members =
+        Members { api: Arc::clone(api), connection: connection(config), user: Arc::default() };
     Dashboard::new()
         // The port has already checked the host, against --host-whitelist.
         .allow_hosts(["*"])
@@ -112,10 +109,7 @@ fn connection(config: &Config) -> Connection {
 /// Requires a login for everything except static files, if authentication is enabled.
 async fn require_user(State(members): State<Members>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
-    if [".js", ".css", ".svg"]
-        .iter()
-        .any(|extension| path.ends_with(extension))
-    {
+    if [".js", ".css", ".svg"].iter().any(|extension| path.ends_with(extension)) {
         return next.run(request).await;
     }
     let api = &members.api;
@@ -151,20 +145,13 @@ async fn user(
     let auth_version = AuthVersion::of(&auth);
     if !auth.enabled {
         connection.auth_state.mark_authenticated();
-        return Ok(Some(User {
-            name: None,
-            auth_version,
-        }));
+        return Ok(Some(User { name: None, auth_version }));
     }
     let Some(Authorization(credentials)) = headers.typed_get::<Authorization<Basic>>() else {
         return Ok(None);
     };
     let name = credentials.username().to_owned();
-    let is_valid = api
-        .verify_password(connection, &auth, &name, credentials.password().to_owned())
-        .await?;
-    Ok(is_valid.then_some(User {
-        name: Some(name),
-        auth_version,
-    }))
+    let is_valid =
+        api.verify_password(connection, &auth, &name, credentials.password().to_owned()).await?;
+    Ok(is_valid.then_some(User { name: Some(name), auth_version }))
 }

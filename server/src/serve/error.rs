@@ -86,9 +86,9 @@ pub enum ServeError {
 impl From<StartError> for ServeError {
     fn from(error: StartError) -> Self {
         match error {
-            StartError::RoleMismatch { is_witness, .. } => Self::RoleMismatch {
-                is_witness: !is_witness,
-            },
+            StartError::RoleMismatch { is_witness, .. } => {
+                Self::RoleMismatch { is_witness: !is_witness }
+            }
             StartError::StateWithoutLog => Self::StoreWithoutLog,
             error => Self::Start(error),
         }
@@ -127,9 +127,7 @@ impl ServeError {
                 | StartError::ForeignState,
             )
             | Self::StoreWithoutLog
-            | Self::Restart {
-                is_corrupt: true, ..
-            } => ExitCode::from(3),
+            | Self::Restart { is_corrupt: true, .. } => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
     }

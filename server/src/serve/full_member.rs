@@ -78,9 +78,7 @@ pub(super) fn serve(
         let is_running = !replica.is_repairing() && replica.status().stopped.is_none();
         if let Some(reader) = opened.reader.as_ref().filter(|_| is_running) {
             let tokens = first_tokens.take().map_or_else(|| tokens(config), Ok)?;
-            monitoring
-                .metrics
-                .add_store(reader.clone(), config.quota_bytes);
+            monitoring.metrics.add_store(reader.clone(), config.quota_bytes);
             let stop_reason = runtime.block_on(async {
                 let api = api(config, monitoring, &replica, reader.clone(), tokens);
                 drop(startup);
@@ -117,10 +115,7 @@ pub(super) fn serve(
 /// Completes an interrupted restore, or fails if it must be repeated.
 fn finish_restore(config: &Config) -> Result<(), ServeError> {
     let finished = Staging::new(&config.data_dir).finish();
-    finished.map_err(|source| ServeError::System {
-        action: "use the data directory",
-        source,
-    })
+    finished.map_err(|source| ServeError::System { action: "use the data directory", source })
 }
 
 /// Passes on the shutdown signal once a leader has transferred leadership, so that the other
@@ -156,10 +151,7 @@ async fn start(
     let thread = thread::Builder::new().name("start".into());
     let spawned =
         thread.spawn(move || drop(sender.send(start_replica(builder, open, for_replica))));
-    spawned.map_err(|source| ServeError::System {
-        action: "start the runtime",
-        source,
-    })?;
+    spawned.map_err(|source| ServeError::System { action: "start the runtime", source })?;
     let started = tokio::select! {
         started = &mut started => started,
         _ = stopping.wait_for(|stop| *stop) => {
@@ -196,10 +188,7 @@ fn start_replica(
     builder.start_durable(move |_| match open() {
         Ok(store) => {
             let reader = Some(store.reader());
-            *shared.lock() = OpenStore {
-                reader,
-                failure: None,
-            };
+            *shared.lock() = OpenStore { reader, failure: None };
             Ok(store)
         }
         Err(error) => {
@@ -221,11 +210,8 @@ fn corruption(text: String) -> io::Error {
 /// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or
 /// `None` if the store is being repaired.
 async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason> {
-    let stopped = || {
-        wait_for_status(replica, |status| {
-            status.stopped.is_some() || replica.is_repairing()
-        })
-    };
+    let stopped =
+        || wait_for_status(replica, |status| status.stopped.is_some() || replica.is_repairing());
     // Monitor the store directly, because the replica would not detect a store failure until the
     // next write.
     let error = tokio::select! {
@@ -237,10 +223,7 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
         return Some(StopReason::Machine(error.to_string().into()));
     }
     replica.report_corruption(|store| {
-        let found = store
-            .reader()
-            .failure()
-            .and_then(|error| error.corruption());
+        let found = store.reader().failure().and_then(|error| error.corruption());
         found.map_or(Ok(()), |text| Err(corruption(text)))
     });
     stopped().await.stopped

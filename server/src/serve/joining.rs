@@ -93,10 +93,9 @@ async fn report_until_rejected<M: RawStateMachine>(
     let mut last = None;
     let mut logged = None;
     loop {
-        let status = wait_for_status(replica, |status| {
-            status.joining != last || status.stopped.is_some()
-        })
-        .await;
+        let status =
+            wait_for_status(replica, |status| status.joining != last || status.stopped.is_some())
+                .await;
         if status.stopped.is_some() {
             // The caller gets the error from `Replica::started`.
             return std::future::pending().await;

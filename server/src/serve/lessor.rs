@@ -141,10 +141,7 @@ async fn expire_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<
     loop {
         first_deadline.mark_unchanged();
         let now = node.time();
-        match reader
-            .next_lease_deadline()
-            .map(|deadline| deadline.saturating_sub(now))
-        {
+        match reader.next_lease_deadline().map(|deadline| deadline.saturating_sub(now)) {
             Some(0) => {
                 wait_for_keep_alives(node).await?;
                 expire(node, lessor, now).await?;
@@ -165,9 +162,7 @@ async fn expire_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<
 async fn wait_for_keep_alives(node: &Node) -> Result<(), Status> {
     node.barrier().await?;
     let status = node.status();
-    let delay = status
-        .election_timeout
-        .saturating_sub(status.timing.election);
+    let delay = status.election_timeout.saturating_sub(status.timing.election);
     tokio::time::sleep(GRACE_PERIOD + delay).await;
     Ok(())
 }
@@ -183,10 +178,7 @@ async fn expire(node: &Node, lessor: &Lessor, time: u64) -> Result<(), Status> {
             let (command, term) = lessor.expiry_command(lease);
             node.propose_in_term(term, command)
         };
-        let proposed: Vec<_> = due
-            .into_iter()
-            .map(|lease| (lease.id, propose(lease)))
-            .collect();
+        let proposed: Vec<_> = due.into_iter().map(|lease| (lease.id, propose(lease))).collect();
         let mut rejected = None;
         for (id, proposed) in proposed {
             if let Err(error) = lessor.handle_outcome(id, proposed.await) {

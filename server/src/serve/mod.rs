@@ -135,10 +135,7 @@ fn log_settings(config: &Config) {
              ignored; use `little-raft member` to change the membership or peer URLs"
         );
     }
-    let exposed = config
-        .peer_addresses
-        .iter()
-        .find(|address| !address.ip().is_loopback());
+    let exposed = config.peer_addresses.iter().find(|address| !address.ip().is_loopback());
     if config.is_peer_port_unauthenticated
         && let Some(exposed) = exposed
     {
@@ -254,10 +251,8 @@ async fn serve_api(
         let can_repair = move || node.status().others_form_majority;
         tokio::spawn(scrub::run(reader, interval, can_repair));
     }
-    let routers = Routers {
-        dashboard: dashboard::router(&api, config),
-        ..Arc::clone(&api).routers()
-    };
+    let routers =
+        Routers { dashboard: dashboard::router(&api, config), ..Arc::clone(&api).routers() };
     let stop_reason = serve_all(config, routers, failed, ports, stopping.clone()).await;
     announcing.abort();
     lease_expiry.abort();
@@ -290,11 +285,7 @@ async fn witness(
     drop(startup);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));
-    let witness = Arc::new(Witness {
-        replica,
-        names: names.collect(),
-        metrics,
-    });
+    let witness = Arc::new(Witness { replica, names: names.collect(), metrics });
     tracing::info!(
         member = %format_args!("{:x}", config.id),
         replica = %config.id,
@@ -316,10 +307,9 @@ async fn witness_stopped<M: RawStateMachine>(
     let mut last_repair = replica.status().repair;
     loop {
         let is_repaired = |status: &Status| status.repair != last_repair && !replica.is_repairing();
-        let status = wait_for_status(replica, |status| {
-            status.stopped.is_some() || is_repaired(status)
-        })
-        .await;
+        let status =
+            wait_for_status(replica, |status| status.stopped.is_some() || is_repaired(status))
+                .await;
         if let Some(reason) = replica.status().stopped {
             return Some(reason);
         }
@@ -348,11 +338,7 @@ fn api(
         hub,
         terminator: Terminator::default(),
         reader,
-        node: Node::new(
-            replica.clone(),
-            config.max_request_bytes,
-            Arc::clone(&metrics),
-        ),
+        node: Node::new(replica.clone(), config.max_request_bytes, Arc::clone(&metrics)),
         metrics,
         recorder: monitoring.recorder.clone(),
         traces: config.traces.as_ref().and_then(Traces::start),
@@ -403,17 +389,11 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
     }
-    let timing = Timing {
-        heartbeat: config.heartbeat,
-        election: config.election_timeout,
-    };
+    let timing = Timing { heartbeat: config.heartbeat, election: config.election_timeout };
     for address in &config.peer_addresses {
         builder = builder.listen(dual_stack(*address));
     }
-    builder
-        .data_dir(&config.data_dir)
-        .state_dir(state_dir(&config.data_dir))
-        .timing(timing)
+    builder.data_dir(&config.data_dir).state_dir(state_dir(&config.data_dir)).timing(timing)
 }
 
 fn initial_attributes(config: &Config) -> BTreeMap<u64, MemberAttributes> {
@@ -429,10 +409,7 @@ fn initial_attributes(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         client_urls: config.client_urls.clone(),
         token_key: None,
     };
-    initial_members
-        .chain([own])
-        .map(|attributes| (attributes.id, attributes))
-        .collect()
+    initial_members.chain([own]).map(|attributes| (attributes.id, attributes)).collect()
 }
 
 /// Serves until `stopping` is set or `failure` resolves. Returns the result of `failure` if it

@@ -68,19 +68,13 @@ pub(super) fn api_runtime() -> Result<Runtime, ServeError> {
 fn runtime(threads: usize) -> Result<Runtime, ServeError> {
     let mut builder = Builder::new_multi_thread();
     let runtime = builder.worker_threads(threads).enable_all().build();
-    runtime.map_err(|source| ServeError::System {
-        action: "start the runtime",
-        source,
-    })
+    runtime.map_err(|source| ServeError::System { action: "start the runtime", source })
 }
 
 fn stop_signal() -> Result<watch::Receiver<bool>, ServeError> {
     use tokio::signal::unix::{SignalKind, signal};
 
-    let failed = |source| ServeError::System {
-        action: "listen for signals",
-        source,
-    };
+    let failed = |source| ServeError::System { action: "listen for signals", source };
     let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let (sender, receiver) = watch::channel(false);

@@ -57,10 +57,7 @@ async fn scrub(reader: &Reader) -> Result<(), StoreError> {
 /// Runs `work` on a blocking thread, and propagates its panic. Never returns if the runtime shuts
 /// down first.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match spawn_blocking(work)
-        .await
-        .map_err(JoinError::try_into_panic)
-    {
+    match spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
         Ok(result) => result,
         Err(Ok(panic)) => resume_unwind(panic),
         Err(Err(_canceled)) => pending().await,

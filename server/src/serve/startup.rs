@@ -48,11 +48,8 @@ pub(crate) struct StartupGuard {
 impl StartupGuard {
     /// Begins the startup phase and notifies systemd.
     pub fn begin() -> Self {
-        let extend = || {
-            notify(NotifyState::ExtendTimeoutUsec(
-                TIMEOUT_EXTENSION.as_micros() as u32,
-            ))
-        };
+        let extend =
+            || notify(NotifyState::ExtendTimeoutUsec(TIMEOUT_EXTENSION.as_micros() as u32));
         extend();
         let timeout_extender = tokio::spawn(async move {
             loop {
@@ -183,54 +180,35 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(20);
 
     async fn http_get(port: std::net::SocketAddr, path: &str) -> String {
-        let mut client = TcpStream::connect(port)
-            .await
-            .expect("server should be listening");
+        let mut client = TcpStream::connect(port).await.expect("server should be listening");
         let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n");
         let sent = client.write_all(request.as_bytes()).await;
         sent.expect("write should succeed");
         let mut response = String::new();
         let read = timeout(TIMEOUT, client.read_to_string(&mut response)).await;
-        read.expect("connection should close")
-            .expect("response should be UTF-8");
+        read.expect("connection should close").expect("response should be UTF-8");
         response
     }
 
     #[tokio::test]
     async fn http_is_served_during_startup_while_grpc_waits() {
-        let port = TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port should be available");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
         let startup = StartupGuard::begin();
         let mut clients = startup.intercept(accept(port, None, client_limits(100)));
-        let mut grpc = TcpStream::connect(address)
-            .await
-            .expect("server should be listening");
+        let mut grpc = TcpStream::connect(address).await.expect("server should be listening");
         let preface = grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
         preface.expect("write should succeed");
 
-        assert!(
-            http_get(address, "/livez")
-                .await
-                .starts_with("HTTP/1.1 200")
-        );
-        assert!(
-            http_get(address, "/readyz")
-                .await
-                .starts_with("HTTP/1.1 503")
-        );
+        assert!(http_get(address, "/livez").await.starts_with("HTTP/1.1 200"));
+        assert!(http_get(address, "/readyz").await.starts_with("HTTP/1.1 503"));
         let waiting = timeout(Duration::from_millis(50), clients.next()).await;
-        assert!(
-            waiting.is_err(),
-            "gRPC connection was accepted during startup"
-        );
+        assert!(waiting.is_err(), "gRPC connection was accepted during startup");
 
         drop(startup);
         let client = timeout(TIMEOUT, clients.next()).await;
-        let mut client = client
-            .expect("connection should be accepted")
-            .expect("port should be open");
+        let mut client =
+            client.expect("connection should be accepted").expect("port should be open");
         let mut prefix = [0; 3];
         let read = client.read_exact(&mut prefix).await;
         read.expect("preface should be preserved");

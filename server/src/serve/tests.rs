@@ -22,10 +22,7 @@ struct Line {
 /// Returns the configuration of a sole member.
 fn sole_member(data_dir: &std::path::Path) -> Config {
     let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|free| free.local_addr());
-    let url = format!(
-        "http://{}",
-        port.expect("a loopback port should be available")
-    );
+    let url = format!("http://{}", port.expect("a loopback port should be available"));
     let data_dir = data_dir.display().to_string();
     let flags = [
         ["--data-dir", &data_dir],
@@ -39,10 +36,7 @@ fn sole_member(data_dir: &std::path::Path) -> Config {
 /// Returns a store containing a key, at the given position.
 fn store_with_key(file: &File, key: &Bytes, (before, library): (LogId, LibraryState)) -> Store {
     let mut store = corruption::open(file).unwrap();
-    let put = encode(Kind::Put(PutRequest {
-        key: key.clone(),
-        ..PutRequest::default()
-    }));
+    let put = encode(Kind::Put(PutRequest { key: key.clone(), ..PutRequest::default() }));
     store.execute(before, 0, &put).unwrap();
     store.commit(before, &library).unwrap();
     store.flush().unwrap();
@@ -66,12 +60,7 @@ fn corruption_found_by_a_read_stops_the_server() {
     std::thread::spawn(move || {
         let mut store = Some(store);
         let open = move || Ok(store.take().expect("store should be opened only once"));
-        sender.send(full_member::serve(
-            &config,
-            &Monitoring::new(&config),
-            open,
-            &stopping,
-        ))
+        sender.send(full_member::serve(&config, &Monitoring::new(&config), open, &stopping))
     });
 
     // After this write, only a read can reveal the corruption.
@@ -80,10 +69,7 @@ fn corruption_found_by_a_read_stops_the_server() {
         assert!(early.is_err(), "{early:?}");
         !reader.attributes().is_empty()
     });
-    let request = RangeRequest {
-        key,
-        ..RangeRequest::default()
-    };
+    let request = RangeRequest { key, ..RangeRequest::default() };
     assert_eq!(reader.range(&request).unwrap().0.count, 1);
     file.corrupt();
     assert_eq!(reader.range(&request).unwrap_err(), Rejection::Corrupt);
@@ -123,8 +109,5 @@ fn moved_member_does_not_join_under_another_id() {
         joining::corrected(&config, &listed).is_some_and(|next| next.id != config.id)
     };
     assert!(takes_another_id(&[]));
-    assert!(!takes_another_id(&[
-        "--advertise-peer-url",
-        "http://127.0.0.1:3"
-    ]));
+    assert!(!takes_another_id(&["--advertise-peer-url", "http://127.0.0.1:3"]));
 }

@@ -36,11 +36,7 @@ impl PendingResponse {
         selected: Vec<Option<Selection>>,
         view: Option<DiskView>,
     ) -> Self {
-        Self {
-            response,
-            selected,
-            view,
-        }
+        Self { response, selected, view }
     }
 
     /// Returns whether reading the selected keys may take a long time.
@@ -55,17 +51,11 @@ impl PendingResponse {
     ///
     /// Returns an error if a record is unreadable or corrupt.
     pub fn into_response(self) -> Result<CommandResponse, Rejection> {
-        let Self {
-            mut response,
-            selected,
-            view,
-        } = self;
-        let mut results = selected
-            .into_iter()
-            .map(|selected| match (selected, &view) {
-                (Some(selected), Some(view)) => selected.read(view),
-                _ => Ok(RangeResult::default()),
-            });
+        let Self { mut response, selected, view } = self;
+        let mut results = selected.into_iter().map(|selected| match (selected, &view) {
+            (Some(selected), Some(view)) => selected.read(view),
+            _ => Ok(RangeResult::default()),
+        });
         match &mut response {
             CommandResponse::DeleteRange(deletion) => deletion.prev_kvs = next(&mut results)?.kvs,
             CommandResponse::Txn(txn) => fill(txn, &mut results)?,
@@ -78,9 +68,7 @@ impl PendingResponse {
 type RangeResults<'a> = &'a mut dyn Iterator<Item = Result<RangeResult, StoreError>>;
 
 fn next(results: RangeResults<'_>) -> Result<RangeResult, StoreError> {
-    results
-        .next()
-        .expect("each range and deletion should have a selection")
+    results.next().expect("each range and deletion should have a selection")
 }
 
 fn fill(txn: &mut TxnResponse, results: RangeResults<'_>) -> Result<(), StoreError> {

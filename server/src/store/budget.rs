@@ -11,10 +11,7 @@ use crate::command::command::Kind;
 
 /// The limits for a transaction, or for a deletion that returns the deleted keys. Documented in
 /// `server/docs/etcd-compatibility.md`.
-pub const LIMITS: Limits = Limits {
-    keys: 10_000_000,
-    bytes: 64 << 20,
-};
+pub const LIMITS: Limits = Limits { keys: 10_000_000, bytes: 64 << 20 };
 /// A fixed number of keys charged per range, to cover the cost of scanning tombstones that have
 /// been compacted but not yet removed. These tombstones cannot be charged individually, because
 /// other members may already have removed them and would then compute a different cost.

@@ -22,11 +22,7 @@ pub fn range(request: &RangeRequest) -> Result<(), Rejection> {
     }
     let sortable = SortOrder::try_from(request.sort_order).is_ok()
         && SortTarget::try_from(request.sort_target).is_ok();
-    if sortable {
-        Ok(())
-    } else {
-        Err(Rejection::InvalidSortOption)
-    }
+    if sortable { Ok(()) } else { Err(Rejection::InvalidSortOption) }
 }
 
 /// Validates a streaming range request. Streaming does not support filters. The result must be in
@@ -52,11 +48,7 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), Rejection> {
         request.min_create_revision,
         request.max_create_revision,
     ];
-    if filters == [0; 4] {
-        Ok(())
-    } else {
-        Err(Rejection::StreamFilter)
-    }
+    if filters == [0; 4] { Ok(()) } else { Err(Rejection::StreamFilter) }
 }
 
 /// Validates a put.
@@ -84,11 +76,7 @@ pub fn put(request: &PutRequest) -> Result<(), Rejection> {
 ///
 /// Returns an error if the key is empty.
 pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Rejection> {
-    if request.key.is_empty() {
-        Err(Rejection::EmptyKey)
-    } else {
-        Ok(())
-    }
+    if request.key.is_empty() { Err(Rejection::EmptyKey) } else { Ok(()) }
 }
 
 /// Validates a transaction recursively. Each list in the transaction may have up to `ops_max`
@@ -106,11 +94,7 @@ pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
 }
 
 fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
-    let ops = request
-        .compare
-        .len()
-        .max(request.success.len())
-        .max(request.failure.len());
+    let ops = request.compare.len().max(request.success.len()).max(request.failure.len());
     let remaining = ops_max.checked_sub(ops).ok_or(Rejection::TooManyOps)?;
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(Rejection::EmptyKey);

@@ -82,8 +82,6 @@ impl Checkpoint {
     /// Returns the format version of an encoded checkpoint, which may be newer than the supported
     /// one.
     pub fn format(stored: &[u8]) -> Option<u32> {
-        stored
-            .first_chunk::<4>()
-            .map(|format| u32::from_le_bytes(*format))
+        stored.first_chunk::<4>().map(|format| u32::from_le_bytes(*format))
     }
 }

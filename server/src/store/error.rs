@@ -187,17 +187,10 @@ impl StoreError {
             // when corruption is reported.
             error => {
                 let source = Arc::new(error);
-                return Self::Io {
-                    action,
-                    path,
-                    source,
-                };
+                return Self::Io { action, path, source };
             }
         };
-        Self::Corrupt {
-            path,
-            reason: format!("invalid file contents ({reason})"),
-        }
+        Self::Corrupt { path, reason: format!("invalid file contents ({reason})") }
     }
 }
 

@@ -20,10 +20,7 @@ const LISTED_LEASE_BYTES: u64 = 12;
 impl Reader {
     /// Estimates the size of the response to a range request.
     pub fn estimate_size(&self, request: &RangeRequest) -> u64 {
-        let range = KeyRange {
-            key: &request.key,
-            end: &request.range_end,
-        };
+        let range = KeyRange { key: &request.key, end: &request.range_end };
         let _permit = self.shared.scan_permit(&[range]);
         let state = self.shared.read();
         let revision = match request.revision {
@@ -101,11 +98,8 @@ impl Reader {
             Some(Request::RequestTxn(nested)) => self.estimate_branches(nested, budget),
             _ => Ok(0),
         };
-        let branch = |ops: &[RequestOp]| {
-            ops.iter()
-                .map(estimate_size)
-                .sum::<Result<u64, Rejection>>()
-        };
+        let branch =
+            |ops: &[RequestOp]| ops.iter().map(estimate_size).sum::<Result<u64, Rejection>>();
         Ok(branch(&request.success)?.max(branch(&request.failure)?))
     }
 
@@ -123,9 +117,5 @@ impl Reader {
 }
 
 fn range(key: &Bytes, range_end: &Bytes) -> RangeRequest {
-    RangeRequest {
-        key: key.clone(),
-        range_end: range_end.clone(),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: key.clone(), range_end: range_end.clone(), ..RangeRequest::default() }
 }

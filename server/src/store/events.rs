@@ -43,36 +43,20 @@ impl EventFilter {
     /// Returns a filter that matches every event.
     pub fn all() -> Self {
         let zero = Bytes::from_static(&[0]);
-        Self {
-            range_end: zero.clone(),
-            ..Self::key(zero)
-        }
+        Self { range_end: zero.clone(), ..Self::key(zero) }
     }
 
     /// Returns a filter that matches every event of one key.
     pub fn key(key: Bytes) -> Self {
-        Self {
-            key,
-            range_end: Bytes::new(),
-            puts: true,
-            deletions: true,
-            prev_kv: false,
-        }
+        Self { key, range_end: Bytes::new(), puts: true, deletions: true, prev_kv: false }
     }
 
     fn range(&self) -> KeyRange<'_> {
-        KeyRange {
-            key: &self.key,
-            end: &self.range_end,
-        }
+        KeyRange { key: &self.key, end: &self.range_end }
     }
 
     fn matches(&self, record: &Record) -> bool {
-        let is_kind = if record.is_tombstone() {
-            self.deletions
-        } else {
-            self.puts
-        };
+        let is_kind = if record.is_tombstone() { self.deletions } else { self.puts };
         is_kind && self.range().contains(&record.key)
     }
 }
@@ -127,12 +111,8 @@ impl Reader {
     /// every watch.
     pub fn is_short(&self, filter: &EventFilter, from: i64) -> bool {
         let state = self.shared.read();
-        let bytes = |found: &[Version]| {
-            found
-                .iter()
-                .map(|version| version.bytes as usize)
-                .sum::<usize>()
-        };
+        let bytes =
+            |found: &[Version]| found.iter().map(|version| version.bytes as usize).sum::<usize>();
         let is_small = |found: Vec<Version>| bytes(&found) <= BATCH_BYTES;
         state.durable.revision < from
             || look_up(&state, filter, from, SHORT_MAX).is_some_and(is_small)
@@ -151,17 +131,11 @@ impl Reader {
         may_be_large: bool,
     ) -> Result<Events, Rejection> {
         let (mut written, up_to) = self.matching_records(filter, from)?;
-        let view = if filter.prev_kv {
-            self.find_previous(&mut written)?
-        } else {
-            None
-        };
+        let view = if filter.prev_kv { self.find_previous(&mut written)? } else { None };
         let (count, bytes) = batch_size(&written);
         let is_omitted = bytes > BATCH_BYTES && !may_be_large;
         let rest = written.split_off(if is_omitted { 0 } else { count });
-        let events = written
-            .into_iter()
-            .map(|entry| entry.into_event(view.as_ref()));
+        let events = written.into_iter().map(|entry| entry.into_event(view.as_ref()));
         Ok(Events {
             events: events.collect::<Result<_, _>>()?,
             up_to: rest.first().map_or(up_to, |entry| entry.revision.main - 1),
@@ -191,9 +165,7 @@ impl Reader {
                 drop(state);
                 return Ok(collect_batch(filter, records.into_iter(), up_to)?);
             }
-            let found = versions
-                .into_iter()
-                .map(|version| SelectedVersion::new(&state, version));
+            let found = versions.into_iter().map(|version| SelectedVersion::new(&state, version));
             let found: Vec<SelectedVersion> = found.collect();
             let view = self.shared.disk.view()?;
             drop(state);
@@ -210,9 +182,7 @@ impl Reader {
                 up_to,
             )?);
         }
-        let first = state
-            .recent
-            .partition_point(|(revision, _)| revision.main < from);
+        let first = state.recent.partition_point(|(revision, _)| revision.main < from);
         let records = state.recent.range(first..).cloned().map(Ok);
         Ok(collect_batch(filter, records, up_to)?)
     }
@@ -267,11 +237,7 @@ fn collect_batch(
         last = revision.main;
         if filter.matches(&record) {
             bytes += record.bytes();
-            found.push(MatchedRecord {
-                revision,
-                record,
-                previous: None,
-            });
+            found.push(MatchedRecord { revision, record, previous: None });
         }
     }
     Ok((found, up_to))

@@ -61,10 +61,7 @@ pub fn apply(
     command: Kind,
     budget: Budget,
 ) -> Result<PendingResponse, Rejection> {
-    let start = Revision {
-        main: state.revision + 1,
-        sub: 0,
-    };
+    let start = Revision { main: state.revision + 1, sub: 0 };
     let mut execution = Execution {
         state,
         view: LazyView::new(disk),
@@ -159,10 +156,7 @@ impl Execution<'_> {
         if !self.has_written() {
             return;
         }
-        let first = self
-            .state
-            .recent
-            .partition_point(|(written, _)| *written < start);
+        let first = self.state.recent.partition_point(|(written, _)| *written < start);
         let mut stored = Vec::new();
         for (revision, record) in self.state.recent.range(first..) {
             stored.clear();
@@ -179,11 +173,7 @@ impl Execution<'_> {
 
     /// Returns the revision at which the reads within this request are served.
     fn revision(&self) -> i64 {
-        if self.has_written() {
-            self.next.main
-        } else {
-            self.state.revision
-        }
+        if self.has_written() { self.next.main } else { self.state.revision }
     }
 
     pub(super) fn header(&self) -> Option<ResponseHeader> {
@@ -211,13 +201,7 @@ impl Execution<'_> {
     /// Checks that the key exists if the put preserves its value or lease.
     fn check_key_exists(&self, request: &PutRequest) -> Result<(), Rejection> {
         let needs_existing = request.ignore_value || request.ignore_lease;
-        if needs_existing
-            && self
-                .state
-                .index
-                .at(&request.key, self.state.revision)
-                .is_none()
-        {
+        if needs_existing && self.state.index.at(&request.key, self.state.revision).is_none() {
             return Err(Rejection::KeyNotFound);
         }
         Ok(())
@@ -232,11 +216,7 @@ impl Execution<'_> {
 
     fn put(&mut self, request: PutRequest) -> Result<PutResponse, Rejection> {
         let reads_old = request.prev_kv || request.ignore_value || request.ignore_lease;
-        let previous = if reads_old {
-            self.request_view().find(&request.key)?
-        } else {
-            None
-        };
+        let previous = if reads_old { self.request_view().find(&request.key)? } else { None };
         let existing = |ignored: bool| {
             if ignored {
                 previous.as_ref().ok_or(Rejection::KeyNotFound).map(Some)
@@ -255,10 +235,7 @@ impl Execution<'_> {
             lease: old_lease.map_or(request.lease, |kv| kv.lease),
         };
         self.write(record);
-        Ok(PutResponse {
-            header: self.header(),
-            prev_kv: previous.filter(|_| request.prev_kv),
-        })
+        Ok(PutResponse { header: self.header(), prev_kv: previous.filter(|_| request.prev_kv) })
     }
 
     /// Selects the keys of a range in the current state. The values are read later, and only if a
@@ -266,9 +243,7 @@ impl Execution<'_> {
     fn select(&mut self, request: &RangeRequest) -> Result<(), Rejection> {
         let request_view = self.request_view();
         request_view.view.open()?;
-        let selection = request_view
-            .selection(request)?
-            .choose(request_view.budget)?;
+        let selection = request_view.selection(request)?.choose(request_view.budget)?;
         self.selected.push(Some(selection));
         Ok(())
     }
@@ -277,10 +252,7 @@ impl Execution<'_> {
         &mut self,
         request: DeleteRangeRequest,
     ) -> Result<DeleteRangeResponse, Rejection> {
-        let range = KeyRange {
-            key: &request.key,
-            end: &request.range_end,
-        };
+        let range = KeyRange { key: &request.key, end: &request.range_end };
         if request.prev_kv {
             self.select(&RangeRequest {
                 key: request.key.clone(),
@@ -294,11 +266,7 @@ impl Execution<'_> {
         let deleted = self.state.delete(range, self.next);
         self.next.sub += deleted;
         let deleted = deleted.into();
-        Ok(DeleteRangeResponse {
-            header: self.header(),
-            deleted,
-            ..DeleteRangeResponse::default()
-        })
+        Ok(DeleteRangeResponse { header: self.header(), deleted, ..DeleteRangeResponse::default() })
     }
 
     fn compact(&mut self, request: &CompactionRequest) -> Result<CompactionResponse, Rejection> {
@@ -309,9 +277,7 @@ impl Execution<'_> {
             return Err(Rejection::FutureRevision);
         }
         self.state.compacted = request.revision;
-        Ok(CompactionResponse {
-            header: self.header(),
-        })
+        Ok(CompactionResponse { header: self.header() })
     }
 
     /// Bumps the revision and compacts everything below it, so that a client holding a revision
@@ -335,10 +301,7 @@ impl Execution<'_> {
         let plan = self.request_view().plan(request)?;
         self.check_plan(&plan)?;
         let response = self.run(plan)?;
-        Ok(TxnResponse {
-            header: self.header(),
-            ..response
-        })
+        Ok(TxnResponse { header: self.header(), ..response })
     }
 
     /// Runs every check that can reject the transaction, before anything is written. As in etcd,
@@ -376,9 +339,7 @@ impl Execution<'_> {
                 Step::Delete(request) => Response::ResponseDeleteRange(self.delete_range(request)?),
                 Step::Txn(plan) => Response::ResponseTxn(self.run(plan)?),
             };
-            responses.push(ResponseOp {
-                response: Some(response),
-            });
+            responses.push(ResponseOp { response: Some(response) });
         }
         Ok(TxnResponse {
             // Only the outermost header has the revision, as in etcd.

@@ -7,10 +7,7 @@ use super::range::Horizon;
 use super::record::Revision;
 use super::state::State;
 
-const ALL: KeyRange<'_> = KeyRange {
-    key: &[],
-    end: &[0],
-};
+const ALL: KeyRange<'_> = KeyRange { key: &[], end: &[0] };
 
 /// A checksum of all keys at a revision. The checksum is the same on every member, regardless of
 /// compaction.
@@ -35,18 +32,11 @@ impl Reader {
         let (hash, (revision, compacted)) = self.checksum(|state| {
             let revision = Horizon::at(&state.committed).resolve(revision)?;
             // Older versions are excluded, because compaction removes them.
-            let revisions = state
-                .index
-                .range(ALL, revision)
-                .map(|(_, version)| version.revision())
-                .collect();
+            let revisions =
+                state.index.range(ALL, revision).map(|(_, version)| version.revision()).collect();
             Ok((revisions, (revision, state.committed.compacted)))
         })?;
-        Ok(Hash {
-            hash,
-            revision,
-            compacted,
-        })
+        Ok(Hash { hash, revision, compacted })
     }
 
     /// Returns the checksum of all readable data. Unlike the result of [`hash_at`](Self::hash_at),
@@ -58,9 +48,7 @@ impl Reader {
     pub fn hash(&self) -> Result<u32, Rejection> {
         let (hash, ()) = self.checksum(|state| {
             let committed = &state.committed;
-            let visible = state
-                .index
-                .visible(committed.compacted.max(1), committed.revision);
+            let visible = state.index.visible(committed.compacted.max(1), committed.revision);
             Ok((visible.collect(), ()))
         })?;
         Ok(hash)

@@ -127,9 +127,7 @@ impl<T> CatchDropPanic<T> {
 
     /// Returns the wrapped object.
     pub fn release(mut self) -> T {
-        self.0
-            .take()
-            .expect("value should be present until dropped")
+        self.0.take().expect("value should be present until dropped")
     }
 }
 
@@ -137,17 +135,13 @@ impl<T> Deref for CatchDropPanic<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.0
-            .as_ref()
-            .expect("value should be present until dropped")
+        self.0.as_ref().expect("value should be present until dropped")
     }
 }
 
 impl<T> DerefMut for CatchDropPanic<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.0
-            .as_mut()
-            .expect("value should be present until dropped")
+        self.0.as_mut().expect("value should be present until dropped")
     }
 }
 

@@ -41,10 +41,7 @@ impl Version {
 
     /// Returns the revision of the write, which is also the key of its record.
     pub fn revision(&self) -> Revision {
-        Revision {
-            main: self.main,
-            sub: self.sub,
-        }
+        Revision { main: self.main, sub: self.sub }
     }
 
     /// Returns this version of `key` as a `KeyValue` with an empty value.
@@ -82,8 +79,7 @@ impl<'a> KeyRange<'a> {
 
     /// Returns whether `key` is in the range.
     pub fn contains(self, key: &[u8]) -> bool {
-        self.bounds()
-            .is_some_and(|bounds| RangeBounds::<[u8]>::contains(&bounds, key))
+        self.bounds().is_some_and(|bounds| RangeBounds::<[u8]>::contains(&bounds, key))
     }
 
     /// Returns the bounds for a map lookup, or `None` if the range is empty. `BTreeMap::range`
@@ -159,11 +155,7 @@ impl Index {
         self.live_keys -= u64::from(is_live(versions));
         let version = versions.pop_back().expect("key should have a version");
         self.live_keys += u64::from(is_live(versions));
-        assert_eq!(
-            version.revision(),
-            revision,
-            "only the latest version can be popped"
-        );
+        assert_eq!(version.revision(), revision, "only the latest version can be popped");
         if versions.is_empty() {
             self.keys.remove(key);
         }
@@ -196,9 +188,7 @@ impl Index {
             latest.is_some_and(|version| !version.is_tombstone() || version.main > compacted)
         };
         let counted = self.all(range).filter(|(_, versions)| is_counted(versions));
-        counted
-            .take(usize::try_from(max_count).unwrap_or(usize::MAX))
-            .count() as u64
+        counted.take(usize::try_from(max_count).unwrap_or(usize::MAX)).count() as u64
     }
 
     fn all(&self, range: KeyRange<'_>) -> impl Iterator<Item = (&Box<[u8]>, &Versions)> {
@@ -337,14 +327,7 @@ mod tests {
     use super::*;
 
     fn version(main: i64, version: i64) -> Version {
-        Version {
-            main,
-            sub: 0,
-            bytes: 1,
-            create: 0,
-            version,
-            lease: 0,
-        }
+        Version { main, sub: 0, bytes: 1, create: 0, version, lease: 0 }
     }
 
     fn index(versions: &[(&str, i64, i64)]) -> Index {
@@ -356,10 +339,7 @@ mod tests {
     }
 
     fn keys(index: &Index, key: &str, end: &str, revision: i64) -> Vec<(String, i64)> {
-        let range = KeyRange {
-            key: key.as_bytes(),
-            end: end.as_bytes(),
-        };
+        let range = KeyRange { key: key.as_bytes(), end: end.as_bytes() };
         index
             .range(range, revision)
             .map(|(key, version)| (String::from_utf8_lossy(key).into_owned(), version.main))
@@ -370,10 +350,7 @@ mod tests {
     fn ranges_follow_etcd_semantics() {
         let index = index(&[("a", 2, 1), ("b", 3, 1), ("c", 4, 1)]);
         assert_eq!(keys(&index, "b", "", 9), [("b".into(), 3)]);
-        assert_eq!(
-            keys(&index, "b", "\0", 9),
-            [("b".into(), 3), ("c".into(), 4)]
-        );
+        assert_eq!(keys(&index, "b", "\0", 9), [("b".into(), 3), ("c".into(), 4)]);
         assert_eq!(keys(&index, "\0", "\0", 9).len(), 3);
         assert_eq!(keys(&index, "a", "c", 9).len(), 2);
         assert_eq!(keys(&index, "c", "a", 9), []);
@@ -383,13 +360,7 @@ mod tests {
     #[test]
     fn rollback_restores_the_key_count() {
         // A compacted history can start with a tombstone.
-        let history = [
-            ("b", 1, 0),
-            ("a", 2, 1),
-            ("a", 3, 2),
-            ("a", 4, 0),
-            ("b", 5, 1),
-        ];
+        let history = [("b", 1, 0), ("a", 2, 1), ("a", 3, 2), ("a", 4, 0), ("b", 5, 1)];
         let mut index = index(&history);
         for (key, main, number) in history.into_iter().rev() {
             let expected = keys(&index, "a", "\0", main).len() as u64;
@@ -400,24 +371,15 @@ mod tests {
 
     #[test]
     fn compaction_keeps_the_version_current_at_its_revision() {
-        let history = [
-            ("a", 2, 1),
-            ("b", 3, 1),
-            ("a", 4, 2),
-            ("b", 5, 0),
-            ("a", 6, 3),
-            ("c", 7, 1),
-        ];
+        let history =
+            [("a", 2, 1), ("b", 3, 1), ("a", 4, 2), ("b", 5, 0), ("a", 6, 3), ("c", 7, 1)];
         for revision in 1..=8 {
             let untouched = index(&history);
             let mut compacted = index(&history);
             let mut dropped = 0;
             while compacted.compact(revision, 1, |_| dropped += 1) < revision {}
             for read in revision..=8 {
-                assert_eq!(
-                    keys(&compacted, "a", "\0", read),
-                    keys(&untouched, "a", "\0", read)
-                );
+                assert_eq!(keys(&compacted, "a", "\0", read), keys(&untouched, "a", "\0", read));
             }
             let expected = [0, 0, 0, 1, 2, 4, 4, 4][revision as usize - 1];
             assert_eq!(dropped, expected, "compacted at {revision}");

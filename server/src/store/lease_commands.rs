@@ -29,20 +29,10 @@ impl Execution<'_> {
         }
         let ttl = request.ttl.max(TTL_MIN);
         let id = request.id;
-        let lease = Lease {
-            id,
-            ttl,
-            granted: self.time,
-            remaining: 0,
-        };
+        let lease = Lease { id, ttl, granted: self.time, remaining: 0 };
         self.state.leases.add(lease, self.time);
         self.mix_into_digest(&[id, ttl]);
-        Ok(LeaseGrantResponse {
-            header: self.header(),
-            id,
-            ttl,
-            error: String::new(),
-        })
+        Ok(LeaseGrantResponse { header: self.header(), id, ttl, error: String::new() })
     }
 
     /// Deletes a lease and its keys.
@@ -57,9 +47,7 @@ impl Execution<'_> {
         }
         self.state.leases.remove(id);
         self.mix_into_digest(&[id]);
-        Ok(LeaseRevokeResponse {
-            header: self.header(),
-        })
+        Ok(LeaseRevokeResponse { header: self.header() })
     }
 
     /// Revokes an expired lease if it still exists.

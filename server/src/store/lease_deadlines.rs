@@ -100,11 +100,8 @@ impl Deadlines {
 
     /// Returns all lease IDs, earliest deadline first.
     pub fn lease_ids(&self) -> Vec<i64> {
-        let mut ids: Vec<_> = self
-            .deadlines
-            .iter()
-            .map(|(id, deadline)| (*deadline, *id))
-            .collect();
+        let mut ids: Vec<_> =
+            self.deadlines.iter().map(|(id, deadline)| (*deadline, *id)).collect();
         ids.sort_unstable();
         ids.into_iter().map(|(_, id)| id).collect()
     }
@@ -112,10 +109,7 @@ impl Deadlines {
     /// Resets all leases to their checkpoint or full TTL if `term` is a new leadership term.
     pub fn lead<'a>(&mut self, term: u64, now: u64, leases: impl Iterator<Item = &'a Lease>) {
         if term > self.term {
-            *self = Self {
-                term,
-                ..Self::default()
-            };
+            *self = Self { term, ..Self::default() };
             for lease in leases {
                 self.set(lease.id, replicated_ttl(lease), now);
             }
@@ -157,11 +151,7 @@ impl Deadlines {
 
 /// Returns the TTL that a new leader would give to the lease.
 fn replicated_ttl(lease: &Lease) -> i64 {
-    if lease.remaining > 0 {
-        lease.remaining
-    } else {
-        lease.ttl
-    }
+    if lease.remaining > 0 { lease.remaining } else { lease.ttl }
 }
 
 impl Store {
@@ -206,8 +196,7 @@ impl Reader {
     pub fn take_expired_leases(&self, time: u64, max_count: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
         let ids = leases.deadlines.take_expired(time, max_count).into_iter();
-        ids.filter_map(|id| leases.all().get(&id).copied())
-            .collect()
+        ids.filter_map(|id| leases.all().get(&id).copied()).collect()
     }
 
     /// Takes the checkpoints of up to `max_count` leases whose replicated TTL is at least `seconds`
@@ -221,10 +210,7 @@ impl Reader {
             let time = leases.deadlines.time(lease, time);
             let remaining = time.remaining + 1;
             let is_due = !time.is_pending && replicated_ttl(lease) - remaining >= seconds;
-            is_due.then_some(Lease {
-                remaining,
-                ..*lease
-            })
+            is_due.then_some(Lease { remaining, ..*lease })
         });
         let due: Vec<_> = due.take(max_count).collect();
         for lease in &due {

@@ -39,11 +39,7 @@ impl Leases {
         for lease in all.values() {
             deadlines.start_ttl(lease, 0);
         }
-        Self {
-            deadlines,
-            all,
-            ..Self::default()
-        }
+        Self { deadlines, all, ..Self::default() }
     }
 
     /// Returns all leases by ID.
@@ -67,9 +63,7 @@ impl Leases {
         };
         let keys = self.keys.get(&id);
         keys.is_some_and(|keys| {
-            keys.range::<Bytes, _>((Bound::Included(first), end))
-                .next()
-                .is_some()
+            keys.range::<Bytes, _>((Bound::Included(first), end)).next().is_some()
         })
     }
 

@@ -26,10 +26,7 @@ pub struct LazyView<'a> {
 
 impl<'a> LazyView<'a> {
     pub fn new(disk: &'a Disk) -> Self {
-        Self {
-            disk,
-            view: OnceCell::new(),
-        }
+        Self { disk, view: OnceCell::new() }
     }
 
     pub fn open(&self) -> Result<&DiskView, StoreError> {
@@ -69,16 +66,12 @@ impl RequestView<'_> {
 
     /// Charges the budget for scanning a range.
     pub fn visit(&self, range: KeyRange<'_>) -> Result<(), Rejection> {
-        self.budget
-            .charge_scan(&self.state.index, range, self.horizon.compacted)
+        self.budget.charge_scan(&self.state.index, range, self.horizon.compacted)
     }
 
     /// Selects the keys of a range.
     pub fn selection(&self, request: &RangeRequest) -> Result<Selection, Rejection> {
-        self.visit(KeyRange {
-            key: &request.key,
-            end: &request.range_end,
-        })?;
+        self.visit(KeyRange { key: &request.key, end: &request.range_end })?;
         let selection = Selection::new(self.state, request, self.horizon)?;
         self.budget.charge_keys(selection.len())?;
         Ok(selection)
@@ -106,15 +99,8 @@ impl RequestView<'_> {
                 break;
             }
         }
-        let branch = if succeeded {
-            request.success
-        } else {
-            request.failure
-        };
-        let steps = branch
-            .into_iter()
-            .map(|op| self.step(op))
-            .collect::<Result<_, Rejection>>()?;
+        let branch = if succeeded { request.success } else { request.failure };
+        let steps = branch.into_iter().map(|op| self.step(op)).collect::<Result<_, Rejection>>()?;
         Ok(Plan { succeeded, steps })
     }
 
@@ -128,10 +114,7 @@ impl RequestView<'_> {
     }
 
     fn holds(&self, compare: &Compare) -> Result<bool, Rejection> {
-        let range = KeyRange {
-            key: &compare.key,
-            end: &compare.range_end,
-        };
+        let range = KeyRange { key: &compare.key, end: &compare.range_end };
         self.visit(range)?;
         let is_in_record = matches!(
             CompareTarget::try_from(compare.target),
@@ -183,10 +166,7 @@ pub enum Step {
 
 /// Returns a response header with only the revision set.
 pub fn header(revision: i64) -> Option<ResponseHeader> {
-    Some(ResponseHeader {
-        revision,
-        ..ResponseHeader::default()
-    })
+    Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
 fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {

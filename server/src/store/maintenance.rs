@@ -73,24 +73,18 @@ impl Signal {
         let mut pending = self.pending.lock();
         if !has_more {
             let idle = |pending: &mut PendingWork| !pending.dirty && !pending.stop;
-            self.changed
-                .wait_while_for(&mut pending, idle, IDLE_INTERVAL);
+            self.changed.wait_while_for(&mut pending, idle, IDLE_INTERVAL);
             if idle(&mut pending) {
                 return Wakeup::IdleTimeout;
             }
         }
         if !has_more && !pending.urgent && !pending.stop {
             let idle = |pending: &mut PendingWork| !pending.urgent && !pending.stop;
-            self.changed
-                .wait_while_for(&mut pending, idle, FLUSH_INTERVAL);
+            self.changed.wait_while_for(&mut pending, idle, FLUSH_INTERVAL);
         }
         pending.dirty = false;
         pending.urgent = false;
-        if pending.stop {
-            Wakeup::Stop
-        } else {
-            Wakeup::Work
-        }
+        if pending.stop { Wakeup::Stop } else { Wakeup::Work }
     }
 
     /// Requests an immediate defragmentation. Drops `reply` if the thread has exited.
@@ -126,10 +120,7 @@ impl Maintenance {
     /// Creates a handle without a thread. The owner must call [`run`] itself.
     pub fn without_thread(shared: &Arc<Shared>) -> Self {
         shared.signal.mark_exited();
-        Self {
-            shared: Arc::clone(shared),
-            thread: None,
-        }
+        Self { shared: Arc::clone(shared), thread: None }
     }
 
     /// Starts the maintenance thread, which also handles defragmentation.
@@ -219,9 +210,7 @@ fn wait_for_space(shared: &Shared, signal: &Signal) -> bool {
             return true;
         }
         let mut pending = signal.pending.lock();
-        signal
-            .changed
-            .wait_while_for(&mut pending, |pending| !pending.stop, SPACE_INTERVAL);
+        signal.changed.wait_while_for(&mut pending, |pending| !pending.stop, SPACE_INTERVAL);
         if pending.stop {
             return false;
         }
@@ -270,10 +259,8 @@ pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError
         // Write all committed records atomically, because the file must contain exactly the entries
         // up to its checkpoint.
         let checkpoint = state.committed.clone();
-        let committed = state
-            .recent
-            .iter()
-            .take_while(|(written, _)| written.main <= checkpoint.revision);
+        let committed =
+            state.recent.iter().take_while(|(written, _)| written.main <= checkpoint.revision);
         (committed.cloned().collect::<Vec<_>>(), checkpoint)
     };
     write.insert(&records)?;
@@ -312,9 +299,7 @@ mod tests {
             let mut pending = signal.pending.lock();
             scope.spawn(|| signal.shrink(tokio::sync::oneshot::channel().0));
             while pending.shrink.is_empty() {
-                let waited = signal
-                    .changed
-                    .wait_for(&mut pending, Duration::from_secs(60));
+                let waited = signal.changed.wait_for(&mut pending, Duration::from_secs(60));
                 assert!(!waited.timed_out(), "the request should wake the thread");
             }
             // These flags end the two waits in `Signal::wait`.

@@ -101,11 +101,7 @@ pub fn encode(kind: Kind) -> Bytes {
 
 /// Encodes a command for the log on behalf of `caller`.
 pub fn encode_for(caller: Option<Caller>, kind: Kind) -> Bytes {
-    let command = Command {
-        limits: budget::limits(&kind),
-        kind: Some(kind),
-        caller,
-    };
+    let command = Command { limits: budget::limits(&kind), kind: Some(kind), caller };
     command.encode_to_vec().into()
 }
 
@@ -206,10 +202,7 @@ impl Store {
     ///
     /// Does not fail in practice.
     pub fn in_memory() -> Result<Self, StoreError> {
-        Self::with_backend(
-            Path::new("(in memory)"),
-            redb::backends::InMemoryBackend::new(),
-        )
+        Self::with_backend(Path::new("(in memory)"), redb::backends::InMemoryBackend::new())
     }
 
     /// Opens a store on a custom backend, for simulations. It has no background thread, so records
@@ -284,11 +277,8 @@ impl Store {
             let error = StoreError::UnknownCommand { position, reason };
             shared.health().fail(error)
         };
-        let Command {
-            kind,
-            limits,
-            caller,
-        } = Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
+        let Command { kind, limits, caller } =
+            Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
         let kind = kind.ok_or_else(|| unknown("unrecognized type".into()))?;
         permissions::permit(&state, &caller.unwrap_or_default(), &kind)?;
         execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
@@ -371,10 +361,7 @@ impl DurableStateMachine for Store {
     fn is_empty(&self) -> io::Result<bool> {
         let state = self.shared().read();
         let empty = Checkpoint::default();
-        Ok(
-            state.committed.revision == empty.revision
-                && state.committed.registry == empty.registry,
-        )
+        Ok(state.committed.revision == empty.revision && state.committed.registry == empty.registry)
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

@@ -114,9 +114,7 @@ impl Auth {
             return Ok(Permissions::All);
         }
         let roles = user.roles.iter().filter_map(|role| self.role(role));
-        Ok(Permissions::Some(
-            roles.flat_map(|role| &role.permissions).collect(),
-        ))
+        Ok(Permissions::Some(roles.flat_map(|role| &role.permissions).collect()))
     }
 }
 
@@ -171,9 +169,8 @@ impl Permissions<'_> {
                 .is_ok_and(|kind| kind == access || kind == Type::Readwrite)
         };
         let permissions = permissions.iter().filter(applies);
-        let mut spans: Vec<_> = permissions
-            .map(|permission| span(&permission.key, &permission.range_end))
-            .collect();
+        let mut spans: Vec<_> =
+            permissions.map(|permission| span(&permission.key, &permission.range_end)).collect();
         spans.sort_by(|a, b| a.start.cmp(&b.start));
         let mut covered = &requested.start;
         for span in &spans {
@@ -241,11 +238,7 @@ impl Permissions<'_> {
 
     fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Rejection> {
         self.write(&request.key, &request.range_end)?;
-        if request.prev_kv {
-            self.read(&request.key, &request.range_end)
-        } else {
-            Ok(())
-        }
+        if request.prev_kv { self.read(&request.key, &request.range_end) } else { Ok(()) }
     }
 }
 
@@ -303,10 +296,7 @@ impl Reader {
     /// Returns an error if the caller lacks a required permission.
     pub fn permit_txn(&self, caller: &Caller, request: &TxnRequest) -> Result<(), Rejection> {
         let state = self.shared.read();
-        state
-            .auth
-            .effective_permissions(caller)?
-            .txn(&state, request)
+        state.auth.effective_permissions(caller)?.txn(&state, request)
     }
 
     /// Checks the permission to list the keys of a lease.

@@ -42,11 +42,7 @@ impl Horizon {
         if requested > self.max_requestable {
             return Err(Rejection::FutureRevision);
         }
-        let revision = if requested <= 0 {
-            self.revision
-        } else {
-            requested
-        };
+        let revision = if requested <= 0 { self.revision } else { requested };
         if revision < self.compacted {
             return Err(Rejection::Compacted);
         }
@@ -87,12 +83,7 @@ impl RangeResult {
     /// Converts the result to a range response at `revision`, for use in a transaction response.
     pub fn response(self, revision: i64) -> RangeResponse {
         let Self { kvs, more, count } = self;
-        RangeResponse {
-            header: header(revision),
-            kvs,
-            more,
-            count,
-        }
+        RangeResponse { header: header(revision), kvs, more, count }
     }
 }
 
@@ -104,17 +95,10 @@ impl Selection {
     /// Returns an error if the revision is compacted or in the future.
     pub fn new(state: &State, request: &RangeRequest, horizon: Horizon) -> Result<Self, Rejection> {
         let revision = horizon.resolve(request.revision)?;
-        let range = KeyRange {
-            key: &request.key,
-            end: &request.range_end,
-        };
+        let range = KeyRange { key: &request.key, end: &request.range_end };
         let max_count = keys_to_select(request);
-        let mut selection = Self {
-            request: request.clone(),
-            found: Vec::new(),
-            more: false,
-            count: 0,
-        };
+        let mut selection =
+            Self { request: request.clone(), found: Vec::new(), more: false, count: 0 };
         let needs_value = !request.keys_only || selection.is_by_value();
         for (key, version) in state.index.range(range, revision) {
             selection.count += 1;
@@ -162,11 +146,7 @@ impl Selection {
         for found in self.found {
             kvs.push(found.key_value(self.request.keys_only, view)?);
         }
-        Ok(RangeResult {
-            kvs,
-            more: self.more,
-            count: self.count,
-        })
+        Ok(RangeResult { kvs, more: self.more, count: self.count })
     }
 
     fn is_by_value(&self) -> bool {
@@ -226,20 +206,12 @@ impl Selection {
 impl SelectedVersion {
     pub fn new(state: &State, version: Version) -> Self {
         let record = state.recent(version.revision()).cloned();
-        Self {
-            version,
-            key: None,
-            record: record.map(Box::new),
-        }
+        Self { version, key: None, record: record.map(Box::new) }
     }
 
     /// Creates an entry for a keys-only request, which the index alone can answer.
     pub fn without_value(key: &[u8], version: Version) -> Self {
-        Self {
-            version,
-            key: Some(key.into()),
-            record: None,
-        }
+        Self { version, key: Some(key.into()), record: None }
     }
 
     /// Returns the approximate size of this key in the response.
@@ -295,24 +267,13 @@ pub fn keys_to_select(request: &RangeRequest) -> usize {
     }
     let in_key_order = request.sort_target == SortTarget::Key as i32
         && request.sort_order != SortOrder::Descend as i32;
-    if in_key_order {
-        limit(request).saturating_add(1)
-    } else {
-        usize::MAX
-    }
+    if in_key_order { limit(request).saturating_add(1) } else { usize::MAX }
 }
 
 /// Returns whether a version passes the request's filters.
 pub fn matches_filters(request: &RangeRequest, version: &Version) -> bool {
     let within =
         |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
-    within(
-        version.revision().main,
-        request.min_mod_revision,
-        request.max_mod_revision,
-    ) && within(
-        version.create,
-        request.min_create_revision,
-        request.max_create_revision,
-    )
+    within(version.revision().main, request.min_mod_revision, request.max_mod_revision)
+        && within(version.create, request.min_create_revision, request.max_create_revision)
 }

@@ -61,17 +61,10 @@ impl Reader {
         Ok(RangeStream {
             reader: self.clone(),
             revision: horizon.revision,
-            remaining: if request.count_only {
-                0
-            } else {
-                limit(&request)
-            },
+            remaining: if request.count_only { 0 } else { limit(&request) },
             count: 0,
             is_finished: false,
-            rest: RangeRequest {
-                revision: horizon.resolve(request.revision)?,
-                ..request
-            },
+            rest: RangeRequest { revision: horizon.resolve(request.revision)?, ..request },
         })
     }
 }
@@ -108,10 +101,7 @@ impl RangeStream {
     }
 
     fn select(&self) -> Result<ChunkKeys, Rejection> {
-        let range = KeyRange {
-            key: &self.rest.key,
-            end: &self.rest.range_end,
-        };
+        let range = KeyRange { key: &self.rest.key, end: &self.rest.range_end };
         let _permit = self.reader.shared.scan_permit(&[range]);
         let state = self.reader.shared.read();
         let revision = Horizon::at(&state.committed).resolve(self.rest.revision)?;

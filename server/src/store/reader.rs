@@ -53,9 +53,8 @@ impl Reader {
         request: &RangeRequest,
         permit: impl Fn(&State) -> Result<(), Rejection>,
     ) -> Result<(RangeResult, i64), Rejection> {
-        let queue_permit = self
-            .shared
-            .scan_permit(&[KeyRange::new(&request.key, &request.range_end)]);
+        let queue_permit =
+            self.shared.scan_permit(&[KeyRange::new(&request.key, &request.range_end)]);
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
@@ -81,24 +80,14 @@ impl Reader {
     ///
     /// Panics if the transaction contains a write.
     pub fn txn(&self, caller: &Caller, request: &TxnRequest) -> Result<TxnResponse, Rejection> {
-        let permit = |state: &State| {
-            state
-                .auth
-                .effective_permissions(caller)?
-                .txn(state, request)
-        };
+        let permit = |state: &State| state.auth.effective_permissions(caller)?.txn(state, request);
         let view = LazyView::new(&self.shared.disk);
         let budget = Budget::new(Some(LIMITS));
         let queue_permit = self.shared.scan_permit(&scans::ranges(request));
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
-        let request_view = RequestView {
-            state: &state,
-            view: &view,
-            horizon,
-            budget: &budget,
-        };
+        let request_view = RequestView { state: &state, view: &view, horizon, budget: &budget };
         let (succeeded, selected) = request_view.select(request.clone())?;
         // Open the view while holding the lock, but release the lock before reading the values, so
         // that a long read does not block writes.
@@ -112,11 +101,7 @@ impl Reader {
             let response = Some(Response::ResponseRange(range));
             responses.push(ResponseOp { response });
         }
-        Ok(TxnResponse {
-            header: header(horizon.revision),
-            succeeded,
-            responses,
-        })
+        Ok(TxnResponse { header: header(horizon.revision), succeeded, responses })
     }
 
     /// Returns a view of all committed data.

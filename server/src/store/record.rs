@@ -19,10 +19,7 @@ impl Revision {
     pub fn next(self) -> Self {
         match self.sub.checked_add(1) {
             Some(sub) => Self { sub, ..self },
-            None => Self {
-                main: self.main + 1,
-                sub: 0,
-            },
+            None => Self { main: self.main + 1, sub: 0 },
         }
     }
 }
@@ -54,13 +51,7 @@ pub const HEADER_BYTES: usize = 4 + 8 + 8 + 8 + 4;
 impl Record {
     /// Creates a tombstone.
     pub fn tombstone(key: Bytes) -> Self {
-        Self {
-            key,
-            value: Bytes::new(),
-            create: 0,
-            version: 0,
-            lease: 0,
-        }
+        Self { key, value: Bytes::new(), create: 0, version: 0, lease: 0 }
     }
 
     /// Returns whether this record is a tombstone.
@@ -105,9 +96,7 @@ impl Record {
     /// Returns the key of an encoded record without verifying it, or an empty slice if the key
     /// length is invalid.
     pub(super) fn unverified_key(stored: &[u8]) -> &[u8] {
-        let parts = stored
-            .get(HEADER_BYTES - 4..)
-            .and_then(<[u8]>::split_first_chunk);
+        let parts = stored.get(HEADER_BYTES - 4..).and_then(<[u8]>::split_first_chunk);
         parts
             .and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize))
             .unwrap_or_default()

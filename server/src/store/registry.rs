@@ -43,15 +43,8 @@ impl Registry {
         if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
             return None;
         }
-        let StoredRegistry {
-            members,
-            leases,
-            auth,
-        } = StoredRegistry::decode(body).ok()?;
-        let members: Attributes = members
-            .into_iter()
-            .map(|member| (member.id, member))
-            .collect();
+        let StoredRegistry { members, leases, auth } = StoredRegistry::decode(body).ok()?;
+        let members: Attributes = members.into_iter().map(|member| (member.id, member)).collect();
         Some(Self {
             members: members.into(),
             auth: auth.unwrap_or_default().into(),
@@ -77,22 +70,8 @@ mod tests {
         let ttl = 60;
         let registry = Registry {
             members: members.into(),
-            auth: Auth {
-                revision: 3,
-                ..Auth::default()
-            }
-            .into(),
-            leases: [(
-                id,
-                Lease {
-                    id,
-                    ttl,
-                    granted: 9,
-                    remaining: 30,
-                },
-            )]
-            .into_iter()
-            .collect(),
+            auth: Auth { revision: 3, ..Auth::default() }.into(),
+            leases: [(id, Lease { id, ttl, granted: 9, remaining: 30 })].into_iter().collect(),
         };
         let stored = registry.encode();
         assert_eq!(Registry::decode(&stored), Some(registry));

@@ -75,11 +75,7 @@ impl Reserve {
         let mut options = File::options();
         options.write(true).create(true).truncate(false);
         let file = options.mode(0o600).open(&self.path)?;
-        if bytes > file.metadata()?.len() {
-            allocate(&file, bytes)
-        } else {
-            file.set_len(bytes)
-        }
+        if bytes > file.metadata()?.len() { allocate(&file, bytes) } else { file.set_len(bytes) }
     }
 }
 
@@ -87,11 +83,7 @@ impl Usage {
     /// Returns whether the disk is too full to hold both new data and a full-size reserve file.
     pub fn is_full(self, was_full: bool) -> bool {
         // Two thresholds keep the result from flapping.
-        let margin = if was_full {
-            FREE_BYTES_TARGET
-        } else {
-            FREE_BYTES_MIN
-        };
+        let margin = if was_full { FREE_BYTES_TARGET } else { FREE_BYTES_MIN };
         self.free < FREE_BYTES_MIN || self.free + self.reserved < self.complete + margin
     }
 
@@ -127,11 +119,7 @@ mod tests {
     use super::*;
 
     fn usage(free_mib: u64, reserved_mib: u64) -> Usage {
-        Usage {
-            free: free_mib << 20,
-            reserved: reserved_mib << 20,
-            complete: 64 << 20,
-        }
+        Usage { free: free_mib << 20, reserved: reserved_mib << 20, complete: 64 << 20 }
     }
 
     #[test]

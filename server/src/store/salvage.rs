@@ -30,12 +30,7 @@ impl Salvage {
         if intact.count() + corrupt.len() as u64 != disk.write()?.sum().count() {
             return Err(disk.health().corrupt("records are missing".into()));
         }
-        Ok(Self {
-            checkpoint: disk.checkpoint()?,
-            disk,
-            intact,
-            corrupt,
-        })
+        Ok(Self { checkpoint: disk.checkpoint()?, disk, intact, corrupt })
     }
 
     /// Durably removes the corrupt records.

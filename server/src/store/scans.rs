@@ -77,8 +77,7 @@ impl Shared {
 
     /// Waits for a scan permit if there are enough leases to require a long scan.
     pub(super) fn lease_scan_permit(&self) -> Option<ScanPermit<'_>> {
-        self.has_many_leases()
-            .then(|| self.long_scans.scan_permit())
+        self.has_many_leases().then(|| self.long_scans.scan_permit())
     }
 
     fn has_many_leases(&self) -> bool {
@@ -118,10 +117,7 @@ impl Reader {
             Some(Request::RequestRange(range)) => sorts_values(range),
             _ => false,
         });
-        has_sort
-            || self
-                .shared
-                .has_at_least_keys(&ranges(request), LONG_READ_KEYS)
+        has_sort || self.shared.has_at_least_keys(&ranges(request), LONG_READ_KEYS)
     }
 
     /// Returns whether listing all leases is expensive.
@@ -151,9 +147,8 @@ fn sorts_values(request: &RangeRequest) -> bool {
 /// Returns the ranges and keys that either branch of a transaction may visit.
 pub fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
     let compares = request.compare.iter();
-    let mut all: Vec<_> = compares
-        .map(|compare| KeyRange::new(&compare.key, &compare.range_end))
-        .collect();
+    let mut all: Vec<_> =
+        compares.map(|compare| KeyRange::new(&compare.key, &compare.range_end)).collect();
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {
             Some(Request::RequestRange(inner)) => {

@@ -49,12 +49,7 @@ impl Defragmenter {
     pub fn new(shared: &Shared) -> Self {
         // If removal fails, the next defragmentation also fails and reports the error.
         drop(remove(&path(shared)));
-        Self {
-            copy: None,
-            pending: Vec::new(),
-            bytes_after: 0,
-            retry_at: Instant::now(),
-        }
+        Self { copy: None, pending: Vec::new(), bytes_after: 0, retry_at: Instant::now() }
     }
 
     /// Returns whether a copy is in progress. No records may be removed from the file until the
@@ -148,11 +143,7 @@ impl PartialCopy {
     fn create(path: PathBuf) -> Result<Self, StoreError> {
         remove(&path)
             .map_err(|error| StoreError::from_redb(&path, "remove", redb::Error::Io(error)))?;
-        Ok(Self {
-            disk: Disk::open(&path)?,
-            path,
-            next: Revision::default(),
-        })
+        Ok(Self { disk: Disk::open(&path)?, path, next: Revision::default() })
     }
 
     /// Copies the next batch of records. Returns whether the copy is complete.

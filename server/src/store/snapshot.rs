@@ -88,9 +88,7 @@ impl StoreView {
                 visit(revision, &record)?;
             }
         }
-        self.recent
-            .iter()
-            .try_for_each(|(revision, record)| visit(*revision, record))
+        self.recent.iter().try_for_each(|(revision, record)| visit(*revision, record))
     }
 }
 
@@ -168,11 +166,7 @@ pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
         record?;
         records += 1;
     }
-    Ok(Summary {
-        hash: reader.snapshot.crc,
-        revision,
-        records,
-    })
+    Ok(Summary { hash: reader.snapshot.crc, revision, records })
 }
 
 /// An iterator over the records of a snapshot, oldest first. It verifies the checksum after the
@@ -191,10 +185,7 @@ impl<'a> SnapshotReader<'a> {
     ///
     /// Returns an error if the header is unreadable or corrupt.
     pub fn new(snapshot: &'a mut dyn Read) -> io::Result<Self> {
-        let mut snapshot = Checksummed {
-            inner: snapshot,
-            crc: 0,
-        };
+        let mut snapshot = Checksummed { inner: snapshot, crc: 0 };
         let magic = snapshot.array::<8>()?;
         if &magic != MAGIC {
             return Err(invalid("invalid magic number"));
@@ -206,12 +197,7 @@ impl<'a> SnapshotReader<'a> {
             registry: read_registry(&mut snapshot)?,
             ..Checkpoint::default()
         };
-        Ok(Self {
-            snapshot,
-            checkpoint,
-            last: Revision::default(),
-            ended: false,
-        })
+        Ok(Self { snapshot, checkpoint, last: Revision::default(), ended: false })
     }
 
     /// Returns the snapshot's metadata.
@@ -225,11 +211,7 @@ impl<'a> SnapshotReader<'a> {
             let stored = u32::from_le_bytes(self.snapshot.array()?);
             // The snapshot's checksum excludes the checksum field itself.
             self.snapshot.crc = expected;
-            return if stored == expected {
-                Ok(None)
-            } else {
-                Err(invalid("checksum mismatch"))
-            };
+            return if stored == expected { Ok(None) } else { Err(invalid("checksum mismatch")) };
         };
         if revision <= self.last || revision.main > self.checkpoint.revision {
             return Err(invalid("records are out of order"));
@@ -285,10 +267,7 @@ fn read_record(
 }
 
 fn invalid(reason: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("the snapshot is corrupt: {reason}"),
-    )
+    io::Error::new(io::ErrorKind::InvalidData, format!("the snapshot is corrupt: {reason}"))
 }
 
 /// A reader or writer that computes the CRC-32C of all bytes that pass through it.

@@ -122,10 +122,7 @@ impl Space {
     }
 
     fn resize(&self, target: fn(Usage) -> u64) {
-        let Some(usage) = self
-            .usage()
-            .filter(|usage| target(*usage) != usage.reserved)
-        else {
+        let Some(usage) = self.usage().filter(|usage| target(*usage) != usage.reserved) else {
             return;
         };
         let resized = self.reserve.resize(target(usage));
@@ -143,11 +140,7 @@ impl Space {
 
     /// Returns the disk usage, or `None` if there is no reserve or the usage is unavailable.
     fn usage(&self) -> Option<Usage> {
-        if self.has_reserve {
-            self.reserve.usage().ok()
-        } else {
-            None
-        }
+        if self.has_reserve { self.reserve.usage().ok() } else { None }
     }
 
     fn free_bytes(&self) -> Option<u64> {
@@ -195,9 +188,6 @@ mod tests {
         let is_full = space.is_full(0);
         space.maintain_reserve();
         let is_recreated = dir.join("reserve").exists();
-        assert!(
-            has_room && !is_full && is_recreated,
-            "{has_room} {is_full} {is_recreated}"
-        );
+        assert!(has_room && !is_full && is_recreated, "{has_room} {is_full} {is_recreated}");
     }
 }

@@ -70,11 +70,7 @@ impl Staging {
             if let Ok(name) = file?.file_name().into_string()
                 && let Some(index) = index_in(&name)
             {
-                received.push(ReceivedSnapshot {
-                    name,
-                    index,
-                    loaded: None,
-                });
+                received.push(ReceivedSnapshot { name, index, loaded: None });
             }
         }
         let received = Mutex::new(received);
@@ -89,11 +85,7 @@ impl Staging {
     pub(super) fn take(&self, name: &str) -> io::Result<NewFile> {
         let path = self.dir.join(name);
         let missing = |reason| io::Error::new(ErrorKind::NotFound, reason);
-        let found = self
-            .received
-            .lock()
-            .extract_if(.., |file| file.name == name)
-            .next();
+        let found = self.received.lock().extract_if(.., |file| file.name == name).next();
         let found = found.ok_or_else(|| missing(format!("{} is missing", path.display())))?;
         match found.loaded.map_or_else(|| load(&path), Ok) {
             Ok((disk, state)) => Ok(NewFile { path, disk, state }),
@@ -111,11 +103,7 @@ impl Staging {
     }
 
     fn remove_if(&self, is_obsolete: impl Fn(&ReceivedSnapshot) -> bool) {
-        for old in self
-            .received
-            .lock()
-            .extract_if(.., |file| is_obsolete(file))
-        {
+        for old in self.received.lock().extract_if(.., |file| is_obsolete(file)) {
             // On failure, removal is retried after the next start.
             drop(remove(&self.dir.join(old.name)));
         }

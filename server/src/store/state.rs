@@ -138,10 +138,7 @@ impl State {
         if revision < *first {
             return None;
         }
-        let at = self
-            .recent
-            .binary_search_by_key(&revision, |(written, _)| *written)
-            .ok()?;
+        let at = self.recent.binary_search_by_key(&revision, |(written, _)| *written).ok()?;
         Some(&self.recent[at].1)
     }
 
@@ -204,9 +201,8 @@ impl State {
         if checkpoint.position < self.durable.position {
             return;
         }
-        while let Some((_, record)) = self
-            .recent
-            .pop_front_if(|(written, _)| written.main <= checkpoint.revision)
+        while let Some((_, record)) =
+            self.recent.pop_front_if(|(written, _)| written.main <= checkpoint.revision)
         {
             self.recent_bytes -= record.bytes();
         }

@@ -35,10 +35,7 @@ impl Sum {
     /// Decodes the output of [`encode`](Self::encode). Returns `None` if the length is wrong.
     pub fn decode(stored: &[u8]) -> Option<Self> {
         let both = u128::from_le_bytes(stored.try_into().ok()?);
-        Some(Self {
-            records: both as u64,
-            checksums: (both >> 64) as u64,
-        })
+        Some(Self { records: both as u64, checksums: (both >> 64) as u64 })
     }
 }
 

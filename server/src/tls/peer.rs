@@ -104,10 +104,7 @@ mod tests {
         let acceptor = TlsAcceptor::from(Arc::new(acceptor.server_config().unwrap()));
         let connecting = connector.connect("localhost".try_into().unwrap(), client_io);
         let (dialed, accepted) = tokio::join!(connecting, acceptor.accept(server_io));
-        dialed
-            .and(accepted)
-            .map(drop)
-            .map_err(|error| error.to_string())
+        dialed.and(accepted).map(drop).map_err(|error| error.to_string())
     }
 
     #[tokio::test]
@@ -123,10 +120,8 @@ mod tests {
             ..peer(&good, &good, &authority)
         };
         assert_eq!(handshake(&strict, &strict).await, Ok(()));
-        for (bad, reason) in [
-            (revoked_peer, "Revoked"),
-            (other, "ApplicationVerificationFailure"),
-        ] {
+        for (bad, reason) in [(revoked_peer, "Revoked"), (other, "ApplicationVerificationFailure")]
+        {
             let bad = peer(&bad, &bad, &authority);
             for (dialer, acceptor) in [(&strict, &bad), (&bad, &strict)] {
                 let error = handshake(dialer, acceptor).await.unwrap_err();

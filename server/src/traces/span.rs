@@ -75,10 +75,7 @@ struct Headers<'a>(&'a HeaderMap);
 
 impl Extractor for Headers<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        let value = self
-            .0
-            .get(key)
-            .filter(|header| header.len() <= HEADER_BYTES_MAX);
+        let value = self.0.get(key).filter(|header| header.len() <= HEADER_BYTES_MAX);
         value?.to_str().ok()
     }
 

@@ -34,12 +34,7 @@ impl EventFollower {
         if from <= hub.revision() {
             mailbox.put(WATCH, from);
         }
-        Self {
-            hub: Arc::clone(hub),
-            mailbox,
-            filter,
-            next: from,
-        }
+        Self { hub: Arc::clone(hub), mailbox, filter, next: from }
     }
 
     /// Waits for the next events. Returns `None` if they have been compacted.
@@ -50,9 +45,7 @@ impl EventFollower {
     pub async fn next(&mut self) -> Result<Option<Vec<Event>>, Status> {
         loop {
             let due = self.mailbox.take().await;
-            let read = self
-                .hub
-                .read(&self.mailbox, due, &self.filter, &mut self.next);
+            let read = self.hub.read(&self.mailbox, due, &self.filter, &mut self.next);
             match read.await? {
                 None => return Ok(None),
                 Some((events, ..)) if !events.is_empty() => return Ok(Some(events)),

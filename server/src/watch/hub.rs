@@ -118,8 +118,7 @@ impl Hub {
     /// Returns an error unless the caller may read the entire range.
     pub fn permit(&self, caller: &Caller, filter: &EventFilter) -> Result<(), Rejection> {
         let auth = self.reader.auth();
-        auth.effective_permissions(caller)?
-            .read(&filter.key, &filter.range_end)
+        auth.effective_permissions(caller)?.read(&filter.key, &filter.range_end)
     }
 
     /// Reads a watch's next events, starting at the later of `next` and `due.revision`. Advances
@@ -189,11 +188,7 @@ impl Hub {
     pub async fn wait_dispatched(&self, revision: i64) {
         let mut dispatched = self.dispatched.subscribe();
         // Waiting fails only if the hub has been dropped.
-        drop(
-            dispatched
-                .wait_for(|dispatched| *dispatched >= revision)
-                .await,
-        );
+        drop(dispatched.wait_for(|dispatched| *dispatched >= revision).await);
     }
 
     /// Returns the latest revision.

@@ -65,11 +65,7 @@ impl DueRevisions {
 impl Mailbox {
     /// Creates an empty mailbox for the stream with this ID.
     pub fn new(stream: u64) -> Self {
-        Self {
-            stream,
-            due: Mutex::default(),
-            arrived: Notify::new(),
-        }
+        Self { stream, due: Mutex::default(), arrived: Notify::new() }
     }
 
     /// Records that a watch has events starting at `revision`.

@@ -92,12 +92,7 @@ impl Source {
         let _permit = if is_short {
             None
         } else {
-            Some(
-                permits
-                    .acquire()
-                    .await
-                    .expect("semaphore should never be closed"),
-            )
+            Some(permits.acquire().await.expect("semaphore should never be closed"))
         };
         self.read_batch(filter, from, may_be_large, is_short).await
     }
@@ -133,10 +128,6 @@ impl Source {
             Err(Rejection::Compacted) => Ok(None),
             Err(rejection) => Err(rejection),
         };
-        if is_short {
-            read().map_err(rejected)
-        } else {
-            offload(read).await
-        }
+        if is_short { read().map_err(rejected) } else { offload(read).await }
     }
 }

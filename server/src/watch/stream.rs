@@ -225,10 +225,7 @@ impl Stream {
 
     /// Returns a response with only its header set.
     fn response(&self, revision: i64) -> WatchResponse {
-        WatchResponse {
-            header: Some((self.header)(revision)),
-            ..WatchResponse::default()
-        }
+        WatchResponse { header: Some((self.header)(revision)), ..WatchResponse::default() }
     }
 
     fn cancel(&mut self, id: i64) {
@@ -260,9 +257,7 @@ impl Stream {
         let Some(watch) = self.watches.get_mut(&id) else {
             return Ok(());
         };
-        let read = self
-            .hub
-            .read(&self.mailbox, due, &watch.filter, &mut watch.next);
+        let read = self.hub.read(&self.mailbox, due, &watch.filter, &mut watch.next);
         let Some((events, up_to, memory)) = read.await? else {
             self.end_compacted(id);
             return Ok(());
@@ -272,11 +267,7 @@ impl Stream {
         }
         watch.is_idle = false;
         self.memory = memory;
-        let parts = if watch.may_split {
-            split(events)
-        } else {
-            vec![events]
-        };
+        let parts = if watch.may_split { split(events) } else { vec![events] };
         let last = parts.len() - 1;
         for (number, events) in parts.into_iter().enumerate() {
             self.responses.push_back(WatchResponse {
@@ -316,14 +307,10 @@ impl Stream {
         let complete = dispatched.min(first_due - 1);
         let has_started = |watch: &Watch| watch.start <= complete + 1;
         if complete >= pending_progress.first && self.watches.values().all(has_started) {
-            self.pending_progress = (complete < pending_progress.last).then_some(PendingProgress {
-                first: pending_progress.last,
-                ..pending_progress
-            });
-            self.responses.push_back(WatchResponse {
-                watch_id: NO_WATCH,
-                ..self.response(complete)
-            });
+            self.pending_progress = (complete < pending_progress.last)
+                .then_some(PendingProgress { first: pending_progress.last, ..pending_progress });
+            self.responses
+                .push_back(WatchResponse { watch_id: NO_WATCH, ..self.response(complete) });
         }
     }
 
@@ -335,10 +322,7 @@ impl Stream {
             let was_idle = std::mem::replace(&mut watch.is_idle, true);
             let has_all = watch.start <= dispatched + 1 && !self.mailbox.has(watch_id);
             if was_idle && has_all {
-                self.responses.push_back(WatchResponse {
-                    watch_id,
-                    ..self.response(dispatched)
-                });
+                self.responses.push_back(WatchResponse { watch_id, ..self.response(dispatched) });
             }
         }
         self.watches = watches;
@@ -361,11 +345,7 @@ fn reason(status: &Status) -> String {
 
 fn event_filter(request: &WatchCreateRequest) -> EventFilter {
     let has_filter = |filter: FilterType| request.filters.contains(&(filter as i32));
-    let key = if request.key.is_empty() {
-        Bytes::from_static(&[0])
-    } else {
-        request.key.clone()
-    };
+    let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key.clone() };
     EventFilter {
         key,
         range_end: request.range_end.clone(),
@@ -385,10 +365,7 @@ fn split(events: Vec<Event>) -> Vec<Vec<Event>> {
             bytes = 0;
         }
         bytes += length;
-        parts
-            .last_mut()
-            .expect("list of parts should not be empty")
-            .push(event);
+        parts.last_mut().expect("list of parts should not be empty").push(event);
     }
     parts
 }

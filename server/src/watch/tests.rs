@@ -20,10 +20,7 @@ impl TestStore {
         let store = Store::in_memory().expect("in-memory store should not fail");
         let mut replica = Self { store, index: 0 };
         for _ in 0..count {
-            replica.apply(Kind::Put(PutRequest {
-                key: "key".into(),
-                ..PutRequest::default()
-            }));
+            replica.apply(Kind::Put(PutRequest { key: "key".into(), ..PutRequest::default() }));
         }
         replica
     }
@@ -46,16 +43,9 @@ impl TestStore {
     /// Installs a snapshot of another replica's store.
     fn restore(&mut self, other: &Self) {
         let mut bytes = Vec::new();
-        let mut snapshot = other
-            .store
-            .snapshot()
-            .expect("in-memory store should not fail");
-        snapshot
-            .write_to(&mut bytes)
-            .expect("writing to a Vec should not fail");
-        self.store
-            .restore(&mut &bytes[..])
-            .expect("snapshot should be valid");
+        let mut snapshot = other.store.snapshot().expect("in-memory store should not fail");
+        snapshot.write_to(&mut bytes).expect("writing to a Vec should not fail");
+        self.store.restore(&mut &bytes[..]).expect("snapshot should be valid");
         self.index = other.index;
         self.commit();
     }
@@ -95,16 +85,10 @@ async fn watch_continues_across_snapshot_install() {
 
     // The next snapshot has compacted some of the events that the watch needs.
     for revision in [50_002, 50_003] {
-        leader.apply(Kind::Put(PutRequest {
-            key: "key".into(),
-            ..PutRequest::default()
-        }));
+        leader.apply(Kind::Put(PutRequest { key: "key".into(), ..PutRequest::default() }));
         assert_eq!(leader.store.reader().revision(), revision);
     }
-    leader.apply(Kind::Compact(CompactionRequest {
-        revision: 50_003,
-        physical: false,
-    }));
+    leader.apply(Kind::Compact(CompactionRequest { revision: 50_003, physical: false }));
     lagging.restore(&leader);
     assert_eq!(read(&hub, &mailbox).await, None);
 }
@@ -124,15 +108,9 @@ async fn large_response_holds_a_memory_permit() {
         ..DeleteRangeRequest::default()
     }));
     let hub = Hub::new(replica.store.reader(), Duration::from_secs(1));
-    let filter = EventFilter {
-        puts: false,
-        ..EventFilter::all()
-    };
+    let filter = EventFilter { puts: false, ..EventFilter::all() };
     for (prev_kv, is_large) in [(false, false), (true, true)] {
-        let filter = EventFilter {
-            prev_kv,
-            ..filter.clone()
-        };
+        let filter = EventFilter { prev_kv, ..filter.clone() };
         let read = hub.source.next(&filter, 2).await.unwrap();
         let (events, memory) = read.expect("events should not be compacted");
         assert_eq!((events.events.len(), events.up_to), (1, 4));
@@ -150,15 +128,9 @@ async fn watch_reads_events_during_a_dispatch() {
     let filter = EventFilter::all();
     assert!(hub.add(&filter, 0, &mailbox));
     for key in ["a", "b", "c", "d", "e"] {
-        replica.apply(Kind::Put(PutRequest {
-            key: key.into(),
-            ..PutRequest::default()
-        }));
+        replica.apply(Kind::Put(PutRequest { key: key.into(), ..PutRequest::default() }));
         if key == "c" {
-            replica
-                .store
-                .flush()
-                .expect("in-memory store should not fail");
+            replica.store.flush().expect("in-memory store should not fail");
         }
     }
     // Simulate the hub's dispatch.
@@ -171,11 +143,7 @@ async fn watch_reads_events_during_a_dispatch() {
         let due = mailbox.take().await;
         let read = hub.read(&mailbox, due, &filter, &mut next).await.unwrap();
         let (events, ..) = read.expect("events should not be compacted");
-        received.extend(
-            events
-                .into_iter()
-                .map(|event| event.kv.unwrap().mod_revision),
-        );
+        received.extend(events.into_iter().map(|event| event.kv.unwrap().mod_revision));
     }
     assert_eq!(received, [2, 3, 4, 5, 6]);
 }

@@ -55,13 +55,7 @@ impl Cluster {
         let mut members: Vec<Member> = addresses.into_iter().map(member).collect();
         members[..SMALL_DISKS].iter_mut().for_each(Member::mount);
         members.iter_mut().for_each(Member::start);
-        let mut cluster = Self {
-            journal,
-            members,
-            network,
-            dir: dir.into(),
-            created: COUNT,
-        };
+        let mut cluster = Self { journal, members, network, dir: dir.into(), created: COUNT };
         cluster.learn_ids().await;
         cluster
     }
@@ -218,9 +212,8 @@ impl Cluster {
     pub async fn replace(&mut self, slot: usize, by_witness: bool) -> Result<(), String> {
         let old = self.members[slot].id;
         self.members[slot].expect_exit();
-        let removed = self.with_client(slot, |client| async move {
-            client.remove_member(old).await.map(drop)
-        });
+        let removed = self
+            .with_client(slot, |client| async move { client.remove_member(old).await.map(drop) });
         removed.await?;
         self.members[slot].kill();
         let client = self.members[slot].address.client;
@@ -245,9 +238,8 @@ impl Cluster {
         });
         let id = listed.await?.ok_or("the added member is not listed")?.id;
         let others = (0..COUNT).filter(|other| *other != slot);
-        let mut entries: Vec<String> = others
-            .map(|other| self.members[other].address.entry())
-            .collect();
+        let mut entries: Vec<String> =
+            others.map(|other| self.members[other].address.entry()).collect();
         entries.push(address.entry());
         let name = address.name.clone();
         let cluster = entries.join(",");
@@ -274,9 +266,7 @@ impl Cluster {
             }
             if started_at.elapsed() > RECOVERY_TIMEOUT {
                 let name = self.name(slot);
-                return Err(format!(
-                    "{name} joined but did not become a voter: {listed:?}"
-                ));
+                return Err(format!("{name} joined but did not become a voter: {listed:?}"));
             }
             tokio::time::sleep(POLL).await;
         }

@@ -60,13 +60,8 @@ pub const OUTAGES: &[Fault] = &[
 ];
 
 /// Faults that only slow the cluster down.
-pub const DEGRADATIONS: &[Fault] = &[
-    Fault::Delay,
-    Fault::Lossy,
-    Fault::ConnectionResets,
-    Fault::BitFlips,
-    Fault::LowBandwidth,
-];
+pub const DEGRADATIONS: &[Fault] =
+    &[Fault::Delay, Fault::Lossy, Fault::ConnectionResets, Fault::BitFlips, Fault::LowBandwidth];
 
 const ALL_SLOTS: [usize; COUNT] = [0, 1, 2, 3, 4];
 
@@ -78,10 +73,7 @@ impl Fault {
         let one = slots[0];
         let leader = cluster.leader().await.unwrap_or(one);
         let target = if rng.bool() { leader } else { one };
-        let rest: Vec<usize> = ALL_SLOTS
-            .into_iter()
-            .filter(|other| *other != target)
-            .collect();
+        let rest: Vec<usize> = ALL_SLOTS.into_iter().filter(|other| *other != target).collect();
         match self {
             Self::Kill => kill(cluster, &slots[..rng.usize(1..=COUNT)]),
             Self::KillRepeatedly => kill_repeatedly(cluster, target, rng).await,
@@ -114,10 +106,7 @@ impl Fault {
                 set_link_state(cluster, right, left, state);
                 let left = names(cluster, left);
                 let right = names(cluster, right);
-                format!(
-                    "only {} reaches both {left} and {right}: {state:?}",
-                    cluster.name(one)
-                )
+                format!("only {} reaches both {left} and {right}: {state:?}", cluster.name(one))
             }
             Self::RandomLinks => fail_random_links(cluster, rng),
             Self::FullDisk => fill(cluster),
@@ -155,15 +144,9 @@ impl Fault {
         }
         // Preserve the link state, which another fault may have set.
         cluster.change_links(from, &ALL_SLOTS, |link| {
-            *link = Link {
-                state: link.state,
-                ..degraded
-            };
+            *link = Link { state: link.state, ..degraded };
         });
-        format!(
-            "links from {} degraded ({self:?}): {degraded:?}",
-            names(cluster, from)
-        )
+        format!("links from {} degraded ({self:?}): {degraded:?}", names(cluster, from))
     }
 }
 
@@ -173,8 +156,7 @@ fn names(cluster: &Cluster, slots: &[usize]) -> String {
 }
 
 fn random_failure(rng: &mut Rng) -> LinkState {
-    *rng.choice(&[LinkState::Stalled, LinkState::Stalled, LinkState::Closed])
-        .unwrap()
+    *rng.choice(&[LinkState::Stalled, LinkState::Stalled, LinkState::Closed]).unwrap()
 }
 
 fn set_link_state(cluster: &Cluster, from: &[usize], to: &[usize], state: LinkState) {
@@ -255,8 +237,5 @@ fn limit_files(cluster: &mut Cluster, slot: usize, rng: &mut Rng) -> String {
         rng.u64(4..=64) << 10
     };
     member.limit_files(bytes);
-    format!(
-        "{} cannot write files beyond {bytes} bytes",
-        cluster.name(slot)
-    )
+    format!("{} cannot write files beyond {bytes} bytes", cluster.name(slot))
 }

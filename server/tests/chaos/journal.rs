@@ -15,11 +15,7 @@ pub struct Journal {
 
 impl Journal {
     pub fn new() -> Self {
-        Self {
-            started_at: Instant::now(),
-            degraded_at: OnceLock::new(),
-            lines: Mutex::default(),
-        }
+        Self { started_at: Instant::now(), degraded_at: OnceLock::new(), lines: Mutex::default() }
     }
 
     /// Returns the time since the run began. Histories use the same clock, in nanoseconds.

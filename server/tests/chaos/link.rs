@@ -106,11 +106,7 @@ pub struct Flow {
 impl Flow {
     pub fn new(watch: LinkWatch, rng: Rng) -> Self {
         let last = Instant::now();
-        Self {
-            link: watch,
-            rng,
-            last,
-        }
+        Self { link: watch, rng, last }
     }
 
     /// Applies the link's faults to a chunk and returns its arrival time. Fails if the chunk breaks

@@ -118,11 +118,7 @@ impl Member {
     }
 
     pub fn start(&mut self) {
-        assert!(
-            !self.is_running(),
-            "{} is already running",
-            self.address.name
-        );
+        assert!(!self.is_running(), "{} is already running", self.address.name);
         // Use a separate process group, so that the kernel resumes a paused server when the test
         // exits, and the server can then exit too.
         self.process.start_with(|command| command.process_group(0));
@@ -197,14 +193,7 @@ impl Member {
         let inject = format!("inject=fdatasync,fsync:delay_enter={}", by.as_micros());
         let mut strace = Command::new("strace");
         strace
-            .args([
-                "-f",
-                "-qq",
-                "-o",
-                "/dev/null",
-                "-e",
-                "trace=fdatasync,fsync",
-            ])
+            .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync"])
             .args(["-e", &inject, "-p", &self.process.pid().to_string()])
             .stderr(Stdio::null());
         self.tracer = strace.spawn().ok();
@@ -220,10 +209,7 @@ impl Member {
     }
 
     fn set_limit(&self, bytes: Option<u64>) {
-        let limit = Rlimit {
-            current: bytes,
-            maximum: None,
-        };
+        let limit = Rlimit { current: bytes, maximum: None };
         if self.is_running() {
             // This fails if the process has just exited.
             let _ = prlimit(Some(self.process.pid()), Resource::Fsize, limit);
@@ -248,10 +234,7 @@ impl Member {
             return Some(Ok(status));
         }
         let name = &self.address.name;
-        Some(Err(format!(
-            "{name} exited unexpectedly with {status}: {}",
-            self.log_tail()
-        )))
+        Some(Err(format!("{name} exited unexpectedly with {status}: {}", self.log_tail())))
     }
 
     fn log_tail(&self) -> String {

@@ -35,12 +35,7 @@ pub struct Nemesis {
 
 impl Nemesis {
     pub fn new(cluster: Cluster, rng: Rng) -> Self {
-        Self {
-            cluster,
-            rng,
-            rounds: 0,
-            tasks: 0,
-        }
+        Self { cluster, rng, rounds: 0, tasks: 0 }
     }
 
     /// Injects faults until `time` has passed. Fails if a server exits unexpectedly, or if an
@@ -125,10 +120,9 @@ impl Nemesis {
             let to = self.cluster.name(to);
             self.record(&match moved {
                 Ok(()) => format!("{from} transferred leadership to {to}"),
-                Err(status) => format!(
-                    "{from} failed to transfer leadership to {to}: {}",
-                    status.message()
-                ),
+                Err(status) => {
+                    format!("{from} failed to transfer leadership to {to}: {}", status.message())
+                }
             });
         }
     }
@@ -144,10 +138,7 @@ impl Nemesis {
             let action = if is_graceful { "stopped" } else { "killed" };
             self.wait(0..=300).await;
             self.cluster.members[slot].start();
-            self.record(&format!(
-                "{} {action} and restarted",
-                self.cluster.name(slot)
-            ));
+            self.record(&format!("{} {action} and restarted", self.cluster.name(slot)));
             self.wait(0..=600).await;
         }
         Ok(())

@@ -34,11 +34,7 @@ pub struct Network {
 
 impl Network {
     pub fn new(rng: Rng) -> Self {
-        Self {
-            links: Arc::default(),
-            servers: Arc::default(),
-            rng,
-        }
+        Self { links: Arc::default(), servers: Arc::default(), rng }
     }
 
     /// Starts a proxy for port `private` and returns the port on which it listens.
@@ -59,13 +55,7 @@ impl Network {
                 };
                 // The result is ignored, because both servers detect a failed connection on their
                 // own.
-                tokio::spawn(relay(
-                    dialer,
-                    public,
-                    servers.clone(),
-                    links.clone(),
-                    rng.fork(),
-                ));
+                tokio::spawn(relay(dialer, public, servers.clone(), links.clone(), rng.fork()));
             }
         });
         Ok(public)
@@ -73,8 +63,7 @@ impl Network {
 
     /// Changes the link between the servers whose proxies have the ports `from` and `to`.
     pub fn change(&self, from: u16, to: u16, change: impl FnOnce(&mut Link)) {
-        self.links
-            .send_modify(|links| links.change(from, to, change));
+        self.links.send_modify(|links| links.change(from, to, change));
     }
 
     /// Clears all network faults.
@@ -112,20 +101,8 @@ async fn relay(
     let (from_acceptor, to_acceptor) = acceptor.into_split();
     let requests = Flow::new(outbound.clone(), rng.fork());
     let responses = Flow::new(inbound.clone(), rng.fork());
-    let sending = forward(
-        greeting,
-        from_dialer,
-        requests,
-        to_acceptor,
-        outbound.clone(),
-    );
-    let receiving = forward(
-        Vec::new(),
-        from_acceptor,
-        responses,
-        to_dialer,
-        inbound.clone(),
-    );
+    let sending = forward(greeting, from_dialer, requests, to_acceptor, outbound.clone());
+    let receiving = forward(Vec::new(), from_acceptor, responses, to_dialer, inbound.clone());
     tokio::select! {
         () = outbound.closed() => Ok(()),
         () = inbound.closed() => Ok(()),

@@ -30,10 +30,7 @@ async fn scenario() {
     let dir = temp_dir();
     let journal = Arc::new(Journal::new());
     let cluster = Cluster::start(dir.path(), Arc::clone(&journal), Rng::with_seed(0), None).await;
-    let leader = cluster
-        .leader()
-        .await
-        .expect("cluster should have a leader");
+    let leader = cluster.leader().await.expect("cluster should have a leader");
     let other = (leader + 1) % COUNT;
     let partitioned = (leader + 2) % COUNT;
     let recorder = Recorder { cluster, journal };
@@ -41,9 +38,7 @@ async fn scenario() {
     history.push(recorder.call(partitioned, Call::Get).await);
     let rest: Vec<usize> = (0..COUNT).filter(|slot| *slot != partitioned).collect();
     let cluster = &recorder.cluster;
-    cluster.change_links(&rest, &[partitioned], |link| {
-        link.state = LinkState::Stalled
-    });
+    cluster.change_links(&rest, &[partitioned], |link| link.state = LinkState::Stalled);
     history.push(recorder.call(other, Call::Put { value: 2 }).await);
     history.push(recorder.call(other, Call::Get).await);
     check(history.clone()).expect("history should be linearizable so far");

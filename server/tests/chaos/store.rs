@@ -34,15 +34,10 @@ impl Value {
 
     fn read(bytes: &[u8]) -> Self {
         let number = bytes.split(|byte| *byte == b' ').next().unwrap_or_default();
-        let number = std::str::from_utf8(number)
-            .ok()
-            .and_then(|text| text.parse().ok());
+        let number = std::str::from_utf8(number).ok().and_then(|text| text.parse().ok());
         let value = number.map(Self).filter(|value| value.bytes() == bytes);
         value.unwrap_or_else(|| {
-            panic!(
-                "read a value that was never written: {}",
-                bytes.escape_ascii()
-            )
+            panic!("read a value that was never written: {}", bytes.escape_ascii())
         })
     }
 }
@@ -63,10 +58,7 @@ pub struct Store {
 
 impl Store {
     pub fn new(client: Client, timeout: Duration) -> Self {
-        Self {
-            kv: KvClient::new(client.channel()),
-            timeout,
-        }
+        Self { kv: KvClient::new(client.channel()), timeout }
     }
 
     /// Sends a request. If `returns_previous` is set, a put returns the value that it replaced.
@@ -84,10 +76,7 @@ impl Store {
 
     /// Reads the local state of this server, which may be stale.
     pub async fn get_local(&mut self, key: &str) -> Result<Content, Status> {
-        let request = RangeRequest {
-            serializable: true,
-            ..range(key)
-        };
+        let request = RangeRequest { serializable: true, ..range(key) };
         let response = timed(self.timeout, self.kv.range(request)).await?;
         Ok(register_value(response.kvs.first()))
     }
@@ -103,10 +92,7 @@ impl Store {
         value: Value,
         returns_previous: bool,
     ) -> Result<Option<Content>, Status> {
-        let request = PutRequest {
-            prev_kv: returns_previous,
-            ..put(key, value)
-        };
+        let request = PutRequest { prev_kv: returns_previous, ..put(key, value) };
         let response = timed(self.timeout, self.kv.put(request)).await?;
         Ok(returns_previous.then(|| register_value(response.prev_kv.as_ref())))
     }
@@ -126,9 +112,8 @@ impl Store {
         if response.succeeded {
             return Ok(expected);
         }
-        let Some(ResponseOp {
-            response: Some(response_op::Response::ResponseRange(found)),
-        }) = response.responses.first()
+        let Some(ResponseOp { response: Some(response_op::Response::ResponseRange(found)) }) =
+            response.responses.first()
         else {
             panic!("expected a range response: {response:?}");
         };
@@ -173,14 +158,9 @@ fn put(key: &str, value: Value) -> PutRequest {
 }
 
 fn range(key: &str) -> RangeRequest {
-    RangeRequest {
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()), ..RangeRequest::default() }
 }
 
 fn operation(request: request_op::Request) -> RequestOp {
-    RequestOp {
-        request: Some(request),
-    }
+    RequestOp { request: Some(request) }
 }

@@ -90,15 +90,9 @@ async fn wait_for_convergence(clients: &[Client]) -> Result<(), String> {
                 let found = client.get_all_local(prefix).await;
                 all.extend(found.map_err(|status| format!("local read failed: {status}"))?);
             }
-            let versions = all.into_iter().map(|kv| {
-                (
-                    kv.key,
-                    kv.value,
-                    kv.create_revision,
-                    kv.mod_revision,
-                    kv.version,
-                )
-            });
+            let versions = all
+                .into_iter()
+                .map(|kv| (kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version));
             states.insert(versions.collect::<Vec<_>>());
         }
         if states.len() == 1 {

@@ -66,11 +66,7 @@ impl Workload {
             tokio::spawn(caller.call_until(Arc::clone(&stopping)))
         };
         let clients = (1..=CLIENTS).map(client).collect();
-        Self {
-            observations,
-            stopping,
-            clients,
-        }
+        Self { observations, stopping, clients }
     }
 
     /// Stops the clients and waits for pending requests.
@@ -179,13 +175,8 @@ impl Caller {
     fn any_call(&mut self) -> Call {
         match self.rng.u64(..10) {
             0..4 => Call::Get,
-            4..7 => Call::Put {
-                value: self.new_value(),
-            },
-            _ => Call::CompareAndSwap {
-                expected: self.last,
-                value: self.new_value(),
-            },
+            4..7 => Call::Put { value: self.new_value() },
+            _ => Call::CompareAndSwap { expected: self.last, value: self.new_value() },
         }
     }
 

@@ -48,11 +48,8 @@ pub async fn add_users(channel: &Channel) {
         let granted = auth.user_grant_role(AuthUserGrantRoleRequest { user, role });
         granted.await.expect("role should be granted");
     }
-    let perm = Some(Permission {
-        perm_type: Type::Read.into(),
-        key: "k".into(),
-        range_end: "l".into(),
-    });
+    let perm =
+        Some(Permission { perm_type: Type::Read.into(), key: "k".into(), range_end: "l".into() });
     let name = "reader".into();
     let granted = auth.role_grant_permission(AuthRoleGrantPermissionRequest { name, perm });
     granted.await.expect("permission should be granted");
@@ -64,10 +61,7 @@ pub async fn add_users(channel: &Channel) {
 pub async fn authenticate(channel: &Channel, name: &str) -> String {
     let login = login(name, PASSWORD);
     let response = AuthClient::new(channel.clone()).authenticate(login).await;
-    response
-        .expect("authentication should succeed")
-        .into_inner()
-        .token
+    response.expect("authentication should succeed").into_inner().token
 }
 
 pub fn login(name: &str, password: &str) -> AuthenticateRequest {
@@ -89,19 +83,13 @@ fn op(request: Op) -> RequestOp {
 }
 
 pub fn txn(success: Vec<RequestOp>) -> TxnRequest {
-    TxnRequest {
-        success,
-        ..TxnRequest::default()
-    }
+    TxnRequest { success, ..TxnRequest::default() }
 }
 
 /// Puts about `count` keys that begin with `k`.
 pub async fn fill(channel: &Channel, count: usize) {
     let put = |number| {
-        op(Op::RequestPut(PutRequest {
-            key: format!("k{number}").into(),
-            ..PutRequest::default()
-        }))
+        op(Op::RequestPut(PutRequest { key: format!("k{number}").into(), ..PutRequest::default() }))
     };
     for first in (0..count).step_by(128) {
         let puts = txn((first..first + 128).map(put).collect());
@@ -128,17 +116,12 @@ pub fn nested(width: usize, depth: usize) -> TxnRequest {
 /// Encodes a message with gRPC framing.
 pub fn framed(message: &impl Message) -> Bytes {
     let length = (message.encoded_len() as u32).to_be_bytes();
-    [&[0], &length[..], &message.encode_to_vec()]
-        .concat()
-        .into()
+    [&[0], &length[..], &message.encode_to_vec()].concat().into()
 }
 
 /// Returns an incomplete message: almost 2 MB long, with the last byte missing.
 pub fn unfinished() -> Bytes {
-    let message = framed(&PutRequest {
-        value: vec![0; 2_000_000].into(),
-        ..PutRequest::default()
-    });
+    let message = framed(&PutRequest { value: vec![0; 2_000_000].into(), ..PutRequest::default() });
     message.slice(..message.len() - 1)
 }
 
@@ -163,9 +146,7 @@ pub async fn call(
     let disconnected = |error| Status::unavailable(format!("{error:?}"));
     let ready = std::future::poll_fn(|context| channel.poll_ready(context));
     ready.await.map_err(disconnected)?;
-    let response = channel
-        .call(request.expect("request should be valid"))
-        .await;
+    let response = channel.call(request.expect("request should be valid")).await;
     let response = response.map_err(disconnected)?;
     match Status::from_header_map(response.headers()) {
         Some(rejection) => Err(rejection),
@@ -189,10 +170,8 @@ pub async fn count_messages(response: Body) -> Result<usize, Status> {
 pub fn watch_and_cancel() -> [Bytes; 2] {
     use watch_request::RequestUnion::{CancelRequest, CreateRequest};
 
-    let create = CreateRequest(WatchCreateRequest {
-        key: "key".into(),
-        ..WatchCreateRequest::default()
-    });
+    let create =
+        CreateRequest(WatchCreateRequest { key: "key".into(), ..WatchCreateRequest::default() });
     let cancel = CancelRequest(WatchCancelRequest { watch_id: 0 });
     [create, cancel].map(|request| {
         let request_union = Some(request);

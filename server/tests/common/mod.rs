@@ -79,10 +79,7 @@ pub fn http(address: &str, path: &str) -> String {
 pub fn try_http(address: &str, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-    )?;
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
@@ -169,10 +166,8 @@ impl Server {
     /// Starts a Little Raft server with a hard limit of `files` open files and a soft limit of half
     /// that number.
     pub fn single_with_file_limit(files: usize) -> Self {
-        let limited = format!(
-            "ulimit -S -n {} && ulimit -H -n {files} && exec \"$0\" \"$@\"",
-            files / 2
-        );
+        let limited =
+            format!("ulimit -S -n {} && ulimit -H -n {files} && exec \"$0\" \"$@\"", files / 2);
         Self::start(Path::new("/bin/sh"), &["-c", &limited, PROGRAM, "serve"])
     }
 
@@ -184,11 +179,7 @@ impl Server {
     fn launch(program: &Path, args: Vec<String>, client_url: String, dir: TempDir) -> Self {
         let mut process = Process::new(program, args, Some(dir.path().join("log")));
         process.start();
-        Self {
-            process,
-            client_url,
-            dir,
-        }
+        Self { process, client_url, dir }
     }
 
     pub fn etcd(program: &Path) -> Self {
@@ -198,10 +189,7 @@ impl Server {
     pub fn etcd_with(program: &Path, flags: &[&str]) -> Self {
         // The tests only check the responses, so disable fsync and use short timeouts for speed.
         let short_timeouts = ["--heartbeat-interval=10", "--election-timeout=100"];
-        let first = [
-            &["--log-level=error", "--unsafe-no-fsync"],
-            &short_timeouts[..],
-        ];
+        let first = [&["--log-level=error", "--unsafe-no-fsync"], &short_timeouts[..]];
         Self::start(program, &[&first.concat(), flags].concat())
     }
 
@@ -244,10 +232,8 @@ impl Server {
     pub fn cluster(flags: &[&[&str]]) -> Vec<Self> {
         let first_witness = flags.iter().position(|flags| flags.contains(&"--witness"));
         let full_count = first_witness.unwrap_or(flags.len());
-        let mut member_flags: Vec<Vec<&str>> = flags
-            .iter()
-            .map(|flags| with_default(flags, LONG_ELECTION))
-            .collect();
+        let mut member_flags: Vec<Vec<&str>> =
+            flags.iter().map(|flags| with_default(flags, LONG_ELECTION)).collect();
         // One member needs a short timeout to start the first election. Its request timeout
         // therefore stays at 7 s.
         member_flags[full_count - 1] = flags[full_count - 1].to_vec();
@@ -267,15 +253,10 @@ impl Server {
     /// Starts a cluster without waiting for it, for a test that needs an election timeout to
     /// expire, for example after a restart. On a busy host, its leader can change at any time.
     pub fn cluster_with_elections(flags: &[&[&str]]) -> Vec<Self> {
-        let peers: Vec<String> = flags
-            .iter()
-            .map(|flags| url(flags, ["--peer-cert-file", "--peer-auto-tls"]))
-            .collect();
-        let initial_members: Vec<String> = peers
-            .iter()
-            .enumerate()
-            .map(|(n, url)| format!("m{n}={url}"))
-            .collect();
+        let peers: Vec<String> =
+            flags.iter().map(|flags| url(flags, ["--peer-cert-file", "--peer-auto-tls"])).collect();
+        let initial_members: Vec<String> =
+            peers.iter().enumerate().map(|(n, url)| format!("m{n}={url}")).collect();
         let cluster = initial_members.join(",");
         let one = |(n, peer_url): (usize, &String)| {
             let name = format!("m{n}");
@@ -289,13 +270,7 @@ impl Server {
     /// Starts a server that joins a cluster. `members` lists the existing members as name=url.
     pub fn joining(name: &str, peer_url: &str, members: &str, flags: &[&str]) -> Self {
         let flags = &with_default(flags, LONG_ELECTION)[..];
-        let first = [
-            "serve",
-            "--name",
-            name,
-            "--initial-cluster-state",
-            "existing",
-        ];
+        let first = ["serve", "--name", name, "--initial-cluster-state", "existing"];
         let first = [&first[..], flags].concat();
         let cluster = format!("{members},{name}={peer_url}");
         Self::start_member(Path::new(PROGRAM), &first, peer_url, &cluster)
@@ -310,12 +285,7 @@ impl Server {
     pub fn joining_with(name: &str, peer_url: &str, member: &str, flags: &[&str]) -> Self {
         let flags = &with_default(flags, LONG_ELECTION)[..];
         let first = [&["serve", "--name", name, "--join", member], flags].concat();
-        Self::start_member(
-            Path::new(PROGRAM),
-            &first,
-            peer_url,
-            &format!("{name}={peer_url}"),
-        )
+        Self::start_member(Path::new(PROGRAM), &first, peer_url, &format!("{name}={peer_url}"))
     }
 
     pub fn kill(&mut self) {

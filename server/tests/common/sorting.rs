@@ -12,11 +12,7 @@ use crate::common::Server;
 const READS: usize = 8;
 
 pub fn put(key: String) -> PutRequest {
-    PutRequest {
-        key: key.into(),
-        value: "value".into(),
-        ..PutRequest::default()
-    }
+    PutRequest { key: key.into(), value: "value".into(), ..PutRequest::default() }
 }
 
 /// Reads all keys sorted by value, both with plain range requests and inside transactions. The
@@ -34,9 +30,7 @@ pub async fn sort(server: &Server) {
             ..RangeRequest::default()
         };
         let txn = TxnRequest {
-            success: vec![RequestOp {
-                request: Some(Request::RequestRange(request.clone())),
-            }],
+            success: vec![RequestOp { request: Some(Request::RequestRange(request.clone())) }],
             ..TxnRequest::default()
         };
         reads.spawn(async move {

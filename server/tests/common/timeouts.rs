@@ -25,10 +25,7 @@ pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
 pub fn poll(what: &str, interval: Duration, mut condition: impl FnMut() -> bool) {
     let started_at = Instant::now();
     while !condition() {
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
+        assert!(started_at.elapsed() < TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(interval);
     }
 }

@@ -27,18 +27,13 @@ impl Disk {
 
     pub fn at(path: &Path, options: &str) -> Option<Self> {
         fs::create_dir_all(path).expect("directory should be created");
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", options, "tmpfs"])
-            .arg(path)
-            .output();
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(path).output();
         if !mounted.is_ok_and(|output| output.status.success()) {
             skipped("mounting file systems is not permitted");
             return None;
         }
-        Some(Self {
-            path: path.into(),
-            _dir: None,
-        })
+        Some(Self { path: path.into(), _dir: None })
     }
 
     /// Fills the disk completely.
@@ -67,10 +62,7 @@ impl Disk {
             .args(["-o", &format!("remount,{options}")])
             .arg(&self.path)
             .status();
-        assert!(
-            done.is_ok_and(|status| status.success()),
-            "remount {options}"
-        );
+        assert!(done.is_ok_and(|status| status.success()), "remount {options}");
     }
 }
 

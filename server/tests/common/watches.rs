@@ -47,23 +47,14 @@ impl Watches {
         metadata: Option<(&'static str, &str)>,
     ) -> Result<Self, Status> {
         let (requests, receiver) = channel_of_requests();
-        requests
-            .send(request(first))
-            .await
-            .expect("request should be queued");
+        requests.send(request(first)).await.expect("request should be queued");
         let mut streaming_request = Request::new(receiver);
         if let Some((name, value)) = metadata {
             let value = value.parse().expect("value should be valid metadata");
             streaming_request.metadata_mut().insert(name, value);
         }
-        let responses = WatchClient::new(channel)
-            .watch(streaming_request)
-            .await?
-            .into_inner();
-        Ok(Self {
-            requests,
-            responses,
-        })
+        let responses = WatchClient::new(channel).watch(streaming_request).await?.into_inner();
+        Ok(Self { requests, responses })
     }
 
     pub async fn send_request(&self, union: RequestUnion) {
@@ -90,9 +81,7 @@ impl Watches {
 
     pub async fn next(&mut self) -> WatchResponse {
         let response = self.next_or_end().await;
-        response
-            .expect("stream should continue")
-            .expect("stream should be open")
+        response.expect("stream should continue").expect("stream should be open")
     }
 }
 

@@ -103,13 +103,7 @@ pub async fn flood(attack: String, target: Target) {
             );
         }
         "silence" => {
-            let Target {
-                client,
-                metrics,
-                dashboard,
-                peer,
-                ..
-            } = &target;
+            let Target { client, metrics, dashboard, peer, .. } = &target;
             join_all([client, metrics, dashboard, peer].map(|port| open_idle_connections(port)))
                 .await;
         }

@@ -87,11 +87,7 @@ async fn is_fast_enough(attack: &str, time: Duration) -> Result<bool, Status> {
     flood.wait().expect("failed to wait for the process");
 
     let during = during?;
-    assert!(
-        during.memory < MEMORY_MAX,
-        "{attack}: {} bytes",
-        during.memory
-    );
+    assert!(during.memory < MEMORY_MAX, "{attack}: {} bytes", during.memory);
     let mut line = format!("{attack}:");
     let mut passed = true;
     for (before, during) in before.medians.into_iter().zip(during.medians) {
@@ -136,9 +132,7 @@ fn start_flood(attack: &str, target: &Target) -> Child {
     let mut command = Command::new("nice");
     command.args(["-n", "19"]);
     command.arg(std::env::current_exe().expect("current executable should be known"));
-    command
-        .args(["flood", attack, &target])
-        .stdin(Stdio::piped());
+    command.args(["flood", attack, &target]).stdin(Stdio::piped());
     command.spawn().expect("process should start")
 }
 
@@ -163,20 +157,12 @@ async fn measure(server: &Server, time: Duration) -> Result<Measurements, Status
         tokio::time::sleep(PAUSE).await;
     }
     rounds.push(WellBehavedClient::connect(server).await?.round().await?);
-    let slowest = *rounds
-        .iter()
-        .flatten()
-        .max()
-        .expect("there should be at least one round");
+    let slowest = *rounds.iter().flatten().max().expect("there should be at least one round");
     let medians = [0, 1].map(|kind| {
         rounds.sort_by_key(|round| round[kind]);
         rounds[rounds.len() / 2][kind]
     });
-    Ok(Measurements {
-        medians,
-        slowest,
-        memory,
-    })
+    Ok(Measurements { medians, slowest, memory })
 }
 
 struct WellBehavedClient {
@@ -203,11 +189,8 @@ impl WellBehavedClient {
             range_end: "own0".into(),
             ..RangeRequest::default()
         };
-        let write = PutRequest {
-            key: "own/key".into(),
-            value: "value".into(),
-            ..PutRequest::default()
-        };
+        let write =
+            PutRequest { key: "own/key".into(), value: "value".into(), ..PutRequest::default() };
         let (_, read) = timed(self.kv.range(with_token(&self.token, read))).await?;
         let (_, write) = timed(self.kv.put(with_token(&self.token, write))).await?;
         Ok([read, write])

@@ -60,9 +60,7 @@ async fn write_while_killed(
         clients.spawn(write(channel, key, Arc::clone(&round)));
     }
     let is_busy = || round.acknowledged.load(Relaxed) >= 4 * CLIENTS as i64;
-    cluster
-        .until("the first puts", async |_| is_busy().then_some(()))
-        .await;
+    cluster.until("the first puts", async |_| is_busy().then_some(())).await;
     cluster.replicas.kill(leader);
     round.is_killed.store(true, Relaxed);
     let results: Result<Vec<_>, _> = clients.join_all().await.into_iter().collect();
@@ -78,10 +76,7 @@ async fn write(channel: Channel, key: String, round: Arc<Round>) -> Result<(Stri
     let mut puts = 0;
     loop {
         let is_last = round.is_killed.load(Relaxed);
-        let put = PutRequest {
-            key: key.clone().into(),
-            ..PutRequest::default()
-        };
+        let put = PutRequest { key: key.clone().into(), ..PutRequest::default() };
         kv.put(put).await?;
         puts += 1;
         round.acknowledged.fetch_add(1, Relaxed);

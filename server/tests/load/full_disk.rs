@@ -45,19 +45,14 @@ fn leader_with_full_disk_transfers_leadership_and_recovers() {
                 let client = &cluster.clients[(full + 1) % COUNT];
                 client.put(&key, &value, Duration::from_secs(2)).await;
                 let status = cluster.clients[(full + 1) % COUNT].status(Duration::from_secs(1));
-                let full_status = cluster.clients[full]
-                    .status(Duration::from_secs(1))
-                    .await
-                    .ok()?;
+                let full_status =
+                    cluster.clients[full].status(Duration::from_secs(1)).await.ok()?;
                 let status = status.await.ok()?;
                 let own = full_status.header?.member_id;
                 (status.leader != 0 && status.leader != own).then_some(())
             })
             .await;
-        println!(
-            "leadership moved after {:?} and {number} writes",
-            started_at.elapsed()
-        );
+        println!("leadership moved after {:?} and {number} writes", started_at.elapsed());
         cluster.wait_for_writes(&writer, 100).await;
         disks[full].empty();
         cluster.wait_for_leader().await;
@@ -93,10 +88,7 @@ fn writes_are_rejected_until_full_disks_have_space() {
                     .filter(|status| !status.message().contains("log"))
             })
             .await;
-        assert_eq!(
-            rejected.message(),
-            "etcdserver: mvcc: database space exceeded"
-        );
+        assert_eq!(rejected.message(), "etcdserver: mvcc: database space exceeded");
         cluster
             .until("every member to report the alarm", async |cluster| {
                 for client in &cluster.clients[..COUNT] {
@@ -110,10 +102,7 @@ fn writes_are_rejected_until_full_disks_have_space() {
             .await;
         let ledger = writer.stop().await;
         for client in &cluster.clients[..COUNT] {
-            let found = client
-                .get_all_local("write/")
-                .await
-                .expect("reads should still succeed");
+            let found = client.get_all_local("write/").await.expect("reads should still succeed");
             assert!(found.len() > 50);
         }
         disks.iter().for_each(Disk::empty);
@@ -141,10 +130,7 @@ fn restarts_on_full_disks_lose_no_writes() {
                 .until("the alarm", async |cluster| {
                     let status = cluster.clients[last].status(Duration::from_secs(1));
                     let errors = status.await.ok()?.errors;
-                    errors
-                        .iter()
-                        .any(|error| error.contains("NOSPACE"))
-                        .then_some(())
+                    errors.iter().any(|error| error.contains("NOSPACE")).then_some(())
                 })
                 .await;
             cluster.replicas.kill(last);

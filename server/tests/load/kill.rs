@@ -81,10 +81,7 @@ fn paused_leader_is_replaced_and_becomes_follower() {
                 response.await.ok()
             })
             .await;
-        assert!(
-            found.is_some(),
-            "stale read: {key} was already acknowledged"
-        );
+        assert!(found.is_some(), "stale read: {key} was already acknowledged");
         cluster.wait_for_leader().await;
         cluster.wait_for_writes(&writer, 100).await;
         let ledger = writer.stop().await;
@@ -103,10 +100,7 @@ fn write_without_quorum_times_out_with_unknown_outcome() {
         for replica in (0..COUNT).filter(|replica| *replica != leader) {
             cluster.replicas.kill(replica);
         }
-        let request = PutRequest {
-            key: "alone".into(),
-            ..PutRequest::default()
-        };
+        let request = PutRequest { key: "alone".into(), ..PutRequest::default() };
         let status = KvClient::new(channel).put(request).await;
         let status = status.expect_err("write should fail without a quorum");
         assert_eq!(status.code(), Code::Unavailable, "{status}");
@@ -130,9 +124,7 @@ async fn write_elsewhere(cluster: &mut TestCluster, paused: usize) -> String {
             attempt += 1;
             let key = format!("other/{attempt}");
             let client = &cluster.clients[(paused + 1) % COUNT];
-            let outcome = client
-                .put(&key, &value_of(&key), Duration::from_secs(2))
-                .await;
+            let outcome = client.put(&key, &value_of(&key), Duration::from_secs(2)).await;
             matches!(outcome, Outcome::Acknowledged { .. }).then_some(key)
         })
         .await

@@ -30,17 +30,11 @@ async fn write(server: &Server, prefixes: Vec<usize>, backlog: &Semaphore) {
     let mut kv = server.kv().await;
     let put = |prefix: &usize| {
         let key = format!("{prefix:03}/key").into();
-        let put = PutRequest {
-            key,
-            ..PutRequest::default()
-        };
+        let put = PutRequest { key, ..PutRequest::default() };
         let request = Some(Request::RequestPut(put));
         RequestOp { request }
     };
-    let txn = TxnRequest {
-        success: prefixes.iter().map(put).collect(),
-        ..TxnRequest::default()
-    };
+    let txn = TxnRequest { success: prefixes.iter().map(put).collect(), ..TxnRequest::default() };
     loop {
         let permits = backlog.acquire_many(prefixes.len() as u32).await;
         permits.expect("semaphore should be open").forget();
@@ -80,10 +74,7 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
         backlog.add_permits(response.events.len());
         let written = response.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
-            assert!(
-                first > notified,
-                "revision {first} arrived after progress {notified}"
-            );
+            assert!(first > notified, "revision {first} arrived after progress {notified}");
         } else {
             notified = revision(&response);
             responses += 1;

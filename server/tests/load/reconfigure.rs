@@ -25,20 +25,14 @@ fn rolling_replacement_of_five_members_under_load() {
         let mut members = vec![0, 1, 2];
         for new in 3..10 {
             let joins = cluster.new_member(new, &members);
-            cluster
-                .request_change(joins, members[0])
-                .await
-                .expect("replica should join");
+            cluster.request_change(joins, members[0]).await.expect("replica should join");
             writer.set_enabled(new, true);
             members.push(new);
             if members.len() > 5 {
                 let old = members.remove(0);
                 writer.set_enabled(old, false);
                 let removal = cluster.removal(old).await;
-                cluster
-                    .request_change(removal, members[0])
-                    .await
-                    .expect("replica should leave");
+                cluster.request_change(removal, members[0]).await.expect("replica should leave");
                 cluster.wait_for_exit(old).await;
             }
             cluster.wait_for_writes(&writer, 40).await;
@@ -46,10 +40,7 @@ fn rolling_replacement_of_five_members_under_load() {
         assert_eq!(members, [5, 6, 7, 8, 9]);
         let ledger = writer.stop().await;
         cluster.verify_at(&ledger, &members).await;
-        let listed = cluster.clients[7]
-            .members()
-            .await
-            .expect("server should respond");
+        let listed = cluster.clients[7].members().await.expect("server should respond");
         assert_eq!(listed.len(), 5);
         // The new members must be able to restart even though all initial members have been
         // removed.
@@ -97,9 +88,7 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
                 1 => kill_one(&mut cluster, follower, &writer).await,
                 _ => kill_all(&mut cluster).await,
             }
-            change
-                .await
-                .expect("change should complete despite the kill");
+            change.await.expect("change should complete despite the kill");
             if cycle % 4 == 2 {
                 cluster.wait_for_exit(joiner).await;
             }

@@ -72,18 +72,12 @@ fn unread_watches_use_little_memory_and_delay_nothing() {
             put(&mut kv, number).await;
             // This panics if the response does not arrive in time.
             let received = read.next().await;
-            let event = received.events[0]
-                .kv
-                .as_ref()
-                .expect("event should have a key");
+            let event = received.events[0].kv.as_ref().expect("event should have a key");
             assert_eq!(event.value[0], number as u8);
             slowest = slowest.max(started_at.elapsed());
         }
         let more = server.memory().saturating_sub(before);
-        println!(
-            "{} MiB of additional memory; maximum latency {slowest:?}",
-            more >> 20
-        );
+        println!("{} MiB of additional memory; maximum latency {slowest:?}", more >> 20);
         assert!(more < MEMORY_MAX, "{} MiB of additional memory", more >> 20);
         drop(unread);
     });

@@ -63,10 +63,9 @@ fn garbage_on_both_ports_changes_nothing() {
         let before = term(&cluster).await;
         let mut open = Vec::new();
         for replica in 0..COUNT {
-            for address in [
-                cluster.replicas.peer_address(replica),
-                cluster.replicas.client_address(replica),
-            ] {
+            for address in
+                [cluster.replicas.peer_address(replica), cluster.replicas.client_address(replica)]
+            {
                 for bytes in garbage() {
                     let mut stream =
                         TcpStream::connect(&address).expect("server should accept connections");
@@ -117,8 +116,7 @@ fn replica_of_another_cluster_is_rejected() {
             .until("the leader to log the reason", async |running| {
                 let mut logs = (0..COUNT)
                     .flat_map(|replica| fs::read_to_string(running.replicas.log(replica)));
-                logs.any(|log| log.contains("cannot admit replica"))
-                    .then_some(())
+                logs.any(|log| log.contains("cannot admit replica")).then_some(())
             })
             .await;
         running
@@ -142,9 +140,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
         let others = 1..COUNT;
         // This extends the request timeout to 45 s. On a busy host, filling the queue and
         // restarting the others can take longer than the default.
-        cluster
-            .replicas
-            .start_with(lone_replica, &["--election-timeout=20000"]);
+        cluster.replicas.start_with(lone_replica, &["--election-timeout=20000"]);
         for replica in others.clone() {
             cluster.replicas.start(replica);
         }
@@ -153,13 +149,10 @@ fn proposals_beyond_queue_limit_are_rejected() {
             cluster.replicas.kill(replica);
         }
         cluster
-            .until(
-                "the remaining replica to lose its leader",
-                async |cluster| {
-                    let status = cluster.clients[lone_replica].status(TIMEOUT).await.ok()?;
-                    (status.leader == 0).then_some(())
-                },
-            )
+            .until("the remaining replica to lose its leader", async |cluster| {
+                let status = cluster.clients[lone_replica].status(TIMEOUT).await.ok()?;
+                (status.leader == 0).then_some(())
+            })
             .await;
         let channel = cluster.channel(lone_replica).await;
         let mut puts = tokio::task::JoinSet::new();
@@ -169,19 +162,13 @@ fn proposals_beyond_queue_limit_are_rejected() {
             let value = value.clone();
             puts.spawn(async move {
                 let key = format!("waits/{number:02}");
-                let request = PutRequest {
-                    key: key.clone().into(),
-                    value,
-                    ..PutRequest::default()
-                };
+                let request =
+                    PutRequest { key: key.clone().into(), value, ..PutRequest::default() };
                 (key, KvClient::new(channel).put(request).await)
             });
         }
-        let (first_key, first_response) = puts
-            .join_next()
-            .await
-            .expect("puts should be pending")
-            .expect("task should not panic");
+        let (first_key, first_response) =
+            puts.join_next().await.expect("puts should be pending").expect("task should not panic");
         let rejected = first_response.expect_err("put should be rejected without a leader");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         assert_eq!(rejected.message(), "etcdserver: too many requests");
@@ -206,10 +193,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
             rejected.len(),
             started_at.elapsed()
         );
-        assert!(
-            !done.is_empty(),
-            "queued writes should be applied once there is a leader"
-        );
+        assert!(!done.is_empty(), "queued writes should be applied once there is a leader");
         for replica in 0..COUNT {
             for key in &done {
                 let found = read_key(&mut cluster, replica, key).await;

@@ -22,23 +22,14 @@ const CLIENTS: usize = 45;
 const MEGABYTES: usize = 30;
 
 fn all() -> RangeRequest {
-    RangeRequest {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..RangeRequest::default() }
 }
 
 /// Returns a client with a flow-control window of zero, so that the server cannot send messages.
 async fn zero_window_client(server: &Server) -> Grpc<Channel> {
     let endpoint = Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
     let endpoint = endpoint.initial_stream_window_size(0);
-    Grpc::new(
-        endpoint
-            .connect()
-            .await
-            .expect("server should accept connections"),
-    )
+    Grpc::new(endpoint.connect().await.expect("server should accept connections"))
 }
 
 async fn send_request(
@@ -86,16 +77,8 @@ fn single_key_responses_count_toward_global_limit() {
             value: vec![b'x'; 1 << 20].into(),
             ..PutRequest::default()
         };
-        server
-            .kv()
-            .await
-            .put(put)
-            .await
-            .expect("write should succeed");
-        let key = RangeRequest {
-            key: "key".into(),
-            ..RangeRequest::default()
-        };
+        server.kv().await.put(put).await.expect("write should succeed");
+        let key = RangeRequest { key: "key".into(), ..RangeRequest::default() };
         let mut unread = Vec::new();
         let started_at = std::time::Instant::now();
         for _ in 0..11 {
@@ -104,10 +87,7 @@ fn single_key_responses_count_toward_global_limit() {
                 unread.push(send_request(client.clone(), key.clone()).await);
             }
         }
-        assert!(
-            started_at.elapsed().as_secs() >= 10,
-            "no request was delayed"
-        );
+        assert!(started_at.elapsed().as_secs() >= 10, "no request was delayed");
     });
 }
 
@@ -123,13 +103,8 @@ fn memory_is_released_after_a_peak() {
                 value: vec![b'x'; 2048].into(),
                 ..PutRequest::default()
             });
-            let puts = puts.map(|put| RequestOp {
-                request: Some(Op::RequestPut(put)),
-            });
-            let txn = TxnRequest {
-                success: puts.collect(),
-                ..TxnRequest::default()
-            };
+            let puts = puts.map(|put| RequestOp { request: Some(Op::RequestPut(put)) });
+            let txn = TxnRequest { success: puts.collect(), ..TxnRequest::default() };
             kv.txn(txn).await.expect("write should succeed");
         }
         let before = server.memory();

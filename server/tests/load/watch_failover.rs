@@ -53,18 +53,12 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
                     ..PutRequest::default()
                 })),
             };
-            let txn = TxnRequest {
-                success: keys(number).map(put).into(),
-                ..TxnRequest::default()
-            };
+            let txn = TxnRequest { success: keys(number).map(put).into(), ..TxnRequest::default() };
             let mut kv = KvClient::new(clients[number % COUNT].channel());
             // Ignore failures here. The test determines at the end whether the failed requests took
             // effect.
             if let Ok(Ok(response)) = tokio::time::timeout(REQUEST_TIMEOUT, kv.txn(txn)).await {
-                let header = response
-                    .into_inner()
-                    .header
-                    .expect("response should have a header");
+                let header = response.into_inner().header.expect("response should have a header");
                 acknowledged.fetch_max(header.revision, Ordering::Relaxed);
             }
             tokio::time::sleep(PAUSE).await;
@@ -106,11 +100,7 @@ async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, 
         let next = next_revision(received);
         for event in response.events {
             let kv = event.kv.expect("event should have a key");
-            assert!(
-                kv.mod_revision >= next,
-                "revision {} was repeated",
-                kv.mod_revision
-            );
+            assert!(kv.mod_revision >= next, "revision {} was repeated", kv.mod_revision);
             let key = String::from_utf8(kv.key.into()).expect("key should be UTF-8");
             let is_last = key == LAST_KEY;
             received.entry(kv.mod_revision).or_default().push(key);
@@ -142,13 +132,9 @@ async fn assert_complete(received: &ReceivedEvents, cluster: &mut TestCluster) {
     let written = written(cluster).await;
     let revisions = 0..next_revision(received);
     let wrong = revisions.filter(|revision| received.get(revision) != written.get(revision));
-    let wrong: Vec<_> = wrong
-        .map(|revision| (revision, received.get(&revision), written.get(&revision)))
-        .collect();
-    assert!(
-        wrong.is_empty(),
-        "mismatches (revision, received, written): {wrong:?}"
-    );
+    let wrong: Vec<_> =
+        wrong.map(|revision| (revision, received.get(&revision), written.get(&revision))).collect();
+    assert!(wrong.is_empty(), "mismatches (revision, received, written): {wrong:?}");
 }
 
 #[test]
@@ -161,10 +147,7 @@ fn watcher_switching_members_receives_each_revision_once() {
             let mut received = ReceivedEvents::new();
             let mut switches = 0;
             // If the member was killed, move on to the next one.
-            while !matches!(
-                listen(&clients[switches % COUNT], &mut received).await,
-                Ok(true)
-            ) {
+            while !matches!(listen(&clients[switches % COUNT], &mut received).await, Ok(true)) {
                 switches += 1;
             }
             (received, switches)
@@ -179,9 +162,7 @@ fn watcher_switching_members_receives_each_revision_once() {
             let target = newest.load(Ordering::Relaxed) + 5;
             let has_more =
                 async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= target).then_some(());
-            cluster
-                .until("writes while the member is down", has_more)
-                .await;
+            cluster.until("writes while the member is down", has_more).await;
             cluster.replicas.start(leader);
         }
         cluster.wait_for_leader().await;
@@ -208,21 +189,14 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
             let target = next_revision(&received) + 200;
             let has_more =
                 async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= target).then_some(());
-            cluster
-                .until("writes while the member is down", has_more)
-                .await;
+            cluster.until("writes while the member is down", has_more).await;
             writing.abort();
             drop(writing.await);
             let revision = write_last(&mut cluster).await;
             if is_compacted {
-                let request = CompactionRequest {
-                    revision,
-                    physical: false,
-                };
+                let request = CompactionRequest { revision, physical: false };
                 let mut kv = KvClient::new(cluster.clients[(lagging + 1) % COUNT].channel());
-                kv.compact(request)
-                    .await
-                    .expect("compaction should succeed");
+                kv.compact(request).await.expect("compaction should succeed");
             }
             cluster.replicas.start(lagging);
             let client = cluster.clients[lagging].clone();
@@ -236,10 +210,7 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
                 let mut watches = cluster.until("a watch on the restarted member", open).await;
                 assert!(watches.next().await.created);
                 let received = watches.next().await;
-                assert_eq!(
-                    (received.canceled, received.compact_revision),
-                    (true, revision)
-                );
+                assert_eq!((received.canceled, received.compact_revision), (true, revision));
             } else {
                 while !matches!(listen(&client, &mut received).await, Ok(true)) {}
                 assert_complete(&received, &mut cluster).await;

@@ -41,10 +41,7 @@ fn role(name: &str) -> AuthRoleAddRequest {
 }
 
 fn grant(user: &str, role: &str) -> AuthUserGrantRoleRequest {
-    AuthUserGrantRoleRequest {
-        user: user.into(),
-        role: role.into(),
-    }
+    AuthUserGrantRoleRequest { user: user.into(), role: role.into() }
 }
 
 fn permit(
@@ -55,44 +52,25 @@ fn permit(
 ) -> AuthRoleGrantPermissionRequest {
     AuthRoleGrantPermissionRequest {
         name: role.into(),
-        perm: Some(Permission {
-            perm_type: kind.into(),
-            key: key.into(),
-            range_end: end.into(),
-        }),
+        perm: Some(Permission { perm_type: kind.into(), key: key.into(), range_end: end.into() }),
     }
 }
 
 fn range(key: &'static str, end: &'static str) -> RangeRequest {
-    RangeRequest {
-        key: key.into(),
-        range_end: end.into(),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: key.into(), range_end: end.into(), ..RangeRequest::default() }
 }
 
 fn put(key: &'static str) -> PutRequest {
-    PutRequest {
-        key: key.into(),
-        value: "value".into(),
-        ..PutRequest::default()
-    }
+    PutRequest { key: key.into(), value: "value".into(), ..PutRequest::default() }
 }
 
 fn delete(key: &'static str, end: &'static str) -> DeleteRangeRequest {
-    DeleteRangeRequest {
-        key: key.into(),
-        range_end: end.into(),
-        prev_kv: false,
-    }
+    DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false }
 }
 
 fn txn(ops: Vec<Op>) -> TxnRequest {
     let ops = ops.into_iter().map(|op| RequestOp { request: Some(op) });
-    TxnRequest {
-        success: ops.collect(),
-        ..TxnRequest::default()
-    }
+    TxnRequest { success: ops.collect(), ..TxnRequest::default() }
 }
 
 /// Adds `root` and a user `ann` with the role `reader`, and enables authentication. Returns both
@@ -127,10 +105,7 @@ async fn prepare(auth: &mut AuthClient<Channel>, transcript: &mut Transcript) ->
         permit("reader", Type::Readwrite, "x", ""),
         permit("reader", Type::Readwrite, "c", "e"),
         permit("nothing", Type::Read, "x", ""),
-        AuthRoleGrantPermissionRequest {
-            perm: None,
-            ..permit("reader", Type::Read, "x", "")
-        },
+        AuthRoleGrantPermissionRequest { perm: None, ..permit("reader", Type::Read, "x", "") },
     ] {
         let granted = auth.role_grant_permission(request).await;
         transcript.record("grant permission", granted);
@@ -139,10 +114,7 @@ async fn prepare(auth: &mut AuthClient<Channel>, transcript: &mut Transcript) ->
     let root = auth.authenticate(login("root", "r")).await;
     let ann = auth.authenticate(login("ann", "a")).await;
     let token = |response: Result<Response<AuthenticateResponse>, Status>| {
-        response
-            .expect("authentication should succeed")
-            .into_inner()
-            .token
+        response.expect("authentication should succeed").into_inner().token
     };
     (token(root), token(ann))
 }
@@ -158,9 +130,7 @@ async fn scenario(channel: Channel) -> Vec<String> {
         transcript.record("login", response);
     }
 
-    let again = auth
-        .authenticate(with_token("wrong.1", login("ann", "b")))
-        .await;
+    let again = auth.authenticate(with_token("wrong.1", login("ann", "b"))).await;
     transcript.record("login with an old token", again);
 
     // Test reads and writes by the user `ann`, and by clients with a missing or invalid token.
@@ -189,10 +159,7 @@ async fn scenario(channel: Channel) -> Vec<String> {
         let deleted = kv.delete_range(with_token(&ann, delete(key, end))).await;
         transcript.record("ann deletes", deleted);
     }
-    let previous = PutRequest {
-        prev_kv: true,
-        ..put("x")
-    };
+    let previous = PutRequest { prev_kv: true, ..put("x") };
     transcript.record("ann puts", kv.put(with_token(&ann, previous)).await);
     for ops in [
         vec![Op::RequestPut(put("x")), Op::RequestRange(range("a", "c"))],
@@ -208,73 +175,36 @@ async fn scenario(channel: Channel) -> Vec<String> {
     // Revoking a lease deletes its keys, so the user needs write permission on those keys.
     let granted = lease.lease_grant(with_token(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
     transcript.record("ann's lease", granted.await);
-    let leased_put = |key| PutRequest {
-        lease: 5,
-        ..put(key)
-    };
-    transcript.record(
-        "root puts",
-        kv.put(with_token(&root, leased_put("z"))).await,
-    );
+    let leased_put = |key| PutRequest { lease: 5, ..put(key) };
+    transcript.record("root puts", kv.put(with_token(&root, leased_put("z"))).await);
     transcript.record("ann puts", kv.put(with_token(&ann, leased_put("x"))).await);
     let revoke = LeaseRevokeRequest { id: 5 };
-    transcript.record(
-        "ann revokes",
-        lease.lease_revoke(with_token(&ann, revoke)).await,
-    );
-    transcript.record(
-        "root revokes",
-        lease.lease_revoke(with_token(&root, revoke)).await,
-    );
+    transcript.record("ann revokes", lease.lease_revoke(with_token(&ann, revoke)).await);
+    transcript.record("root revokes", lease.lease_revoke(with_token(&root, revoke)).await);
 
     // Only root can manage users and roles, but every user can view their own account and roles.
-    transcript.record(
-        "add user",
-        auth.user_add(with_token(&ann, user("eve", "e"))).await,
-    );
-    let status = auth
-        .auth_status(with_token(&root, AuthStatusRequest {}))
-        .await;
+    transcript.record("add user", auth.user_add(with_token(&ann, user("eve", "e"))).await);
+    let status = auth.auth_status(with_token(&root, AuthStatusRequest {})).await;
     transcript.record("status", status);
     for name in ["ann", "root"] {
         let get = AuthUserGetRequest { name: name.into() };
-        transcript.record(
-            "get user",
-            auth.user_get(with_token(&ann, get.clone())).await,
-        );
+        transcript.record("get user", auth.user_get(with_token(&ann, get.clone())).await);
         transcript.record("get user", auth.user_get(with_token(&root, get)).await);
     }
     for role in ["reader", "root", "nothing"] {
         let get = AuthRoleGetRequest { role: role.into() };
-        transcript.record(
-            "get role",
-            auth.role_get(with_token(&ann, get.clone())).await,
-        );
+        transcript.record("get role", auth.role_get(with_token(&ann, get.clone())).await);
         transcript.record("get role", auth.role_get(with_token(&root, get)).await);
     }
-    transcript.record(
-        "users",
-        auth.user_list(with_token(&root, AuthUserListRequest {}))
-            .await,
-    );
-    transcript.record(
-        "roles",
-        auth.role_list(with_token(&root, AuthRoleListRequest {}))
-            .await,
-    );
-    transcript.record(
-        "roles",
-        auth.role_list(with_token(&ann, AuthRoleListRequest {}))
-            .await,
-    );
+    transcript.record("users", auth.user_list(with_token(&root, AuthUserListRequest {})).await);
+    transcript.record("roles", auth.role_list(with_token(&root, AuthRoleListRequest {})).await);
+    transcript.record("roles", auth.role_list(with_token(&ann, AuthRoleListRequest {})).await);
 
     // The root user and role cannot be removed.
     let delete_user = |name: &str| AuthUserDeleteRequest { name: name.into() };
     let delete_role = |role: &str| AuthRoleDeleteRequest { role: role.into() };
-    let take = |name: &str, role: &str| AuthUserRevokeRoleRequest {
-        name: name.into(),
-        role: role.into(),
-    };
+    let take =
+        |name: &str, role: &str| AuthUserRevokeRoleRequest { name: name.into(), role: role.into() };
     for name in ["root", "nobody"] {
         let deleted = auth.user_delete(with_token(&root, delete_user(name))).await;
         transcript.record("delete user", deleted);
@@ -284,17 +214,13 @@ async fn scenario(channel: Channel) -> Vec<String> {
         transcript.record("delete role", deleted);
     }
     for (name, role) in [("root", "root"), ("ann", "spare"), ("nobody", "reader")] {
-        let revoked = auth
-            .user_revoke_role(with_token(&root, take(name, role)))
-            .await;
+        let revoked = auth.user_revoke_role(with_token(&root, take(name, role))).await;
         transcript.record("revoke role", revoked);
     }
 
     // Overlapping permissions are combined.
-    for request in [
-        permit("reader", Type::Write, "b", "d"),
-        permit("reader", Type::Read, "d", "g"),
-    ] {
+    for request in [permit("reader", Type::Write, "b", "d"), permit("reader", Type::Read, "d", "g")]
+    {
         let granted = auth.role_grant_permission(with_token(&root, request)).await;
         transcript.record("grant permission", granted);
     }
@@ -314,19 +240,11 @@ async fn scenario(channel: Channel) -> Vec<String> {
         range_end: Default::default(),
     };
     for key in ["x", "x"] {
-        let revoked = auth
-            .role_revoke_permission(with_token(&root, forbid(key)))
-            .await;
+        let revoked = auth.role_revoke_permission(with_token(&root, forbid(key))).await;
         transcript.record("revoke permission", revoked);
     }
-    transcript.record(
-        "ann reads",
-        kv.range(with_token(&ann, range("x", ""))).await,
-    );
-    transcript.record(
-        "ann reads",
-        kv.range(with_token(&ann, range("a", ""))).await,
-    );
+    transcript.record("ann reads", kv.range(with_token(&ann, range("x", ""))).await);
+    transcript.record("ann reads", kv.range(with_token(&ann, range("a", ""))).await);
     let changed = AuthUserChangePasswordRequest {
         name: "ann".into(),
         password: "other".into(),
@@ -334,16 +252,9 @@ async fn scenario(channel: Channel) -> Vec<String> {
     };
     let changed = auth.user_change_password(with_token(&root, changed)).await;
     transcript.record("change password", changed);
-    transcript.record(
-        "old token",
-        kv.range(with_token(&ann, range("a", ""))).await,
-    );
+    transcript.record("old token", kv.range(with_token(&ann, range("a", ""))).await);
     transcript.record("old password", auth.authenticate(login("ann", "a")).await);
-    transcript.record(
-        "disable",
-        auth.auth_disable(with_token(&root, AuthDisableRequest {}))
-            .await,
-    );
+    transcript.record("disable", auth.auth_disable(with_token(&root, AuthDisableRequest {})).await);
     transcript.record("nobody reads", kv.range(range("a", "\0")).await);
     transcript.record("status", auth.auth_status(AuthStatusRequest {}).await);
     transcript.responses
@@ -356,10 +267,7 @@ fn user_and_role_responses_match_etcd() {
 
 /// Returns the reason why a watch was rejected, or an empty string.
 fn rejection(first: &WatchResponse) -> &str {
-    assert!(
-        first.created && first.canceled == (first.watch_id == -1),
-        "{first:?}"
-    );
+    assert!(first.created && first.canceled == (first.watch_id == -1), "{first:?}");
     &first.cancel_reason
 }
 
@@ -408,9 +316,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         let changed = auth.role_revoke_permission(with_token(&root, forbid)).await;
         changed.expect("root should be allowed");
         assert_eq!(rejection(&stream.watch(watch("x", "", 0)).await), DENIED);
-        kv.put(with_token(&root, put("x")))
-            .await
-            .expect("root should be allowed");
+        kv.put(with_token(&root, put("x"))).await.expect("root should be allowed");
         for _ in 0..2 {
             assert_eq!(stream.next().await.events.len(), 1);
         }
@@ -423,9 +329,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
         assert_eq!(rejection(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
-        let changed = auth
-            .auth_disable(with_token(&root, AuthDisableRequest {}))
-            .await;
+        let changed = auth.auth_disable(with_token(&root, AuthDisableRequest {})).await;
         changed.expect("root should be allowed");
         assert_eq!(rejection(&stream.watch(watch("z", "", 0)).await), "");
     });
@@ -450,10 +354,7 @@ fn stream_outlives_its_token() {
         // On a busy host, the token may expire even before the first watch.
         let (ann, mut stream) = loop {
             let ann = auth.authenticate(login("ann", "a")).await;
-            let ann = ann
-                .expect("authentication should succeed")
-                .into_inner()
-                .token;
+            let ann = ann.expect("authentication should succeed").into_inner().token;
             let (first, stream) = open(&ann).await;
             if !first.canceled {
                 break (ann, stream);
@@ -466,10 +367,7 @@ fn stream_outlives_its_token() {
             "ann has no permission on this key"
         );
         let (rejected, _) = open(&ann).await;
-        assert!(
-            rejected.cancel_reason.contains("invalid auth token"),
-            "{rejected:?}"
-        );
+        assert!(rejected.cancel_reason.contains("invalid auth token"), "{rejected:?}");
     });
 }
 
@@ -485,17 +383,9 @@ fn requests_from_etcd_advisories_are_denied() {
         let mut lease = LeaseClient::new(channel.clone());
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
         let grant = LeaseGrantRequest { ttl: 60, id: 5 };
-        lease
-            .lease_grant(with_token(&root, grant))
-            .await
-            .expect("grant should succeed");
-        let secret = PutRequest {
-            lease: 5,
-            ..put("z")
-        };
-        kv.put(with_token(&root, secret))
-            .await
-            .expect("root should be allowed");
+        lease.lease_grant(with_token(&root, grant)).await.expect("grant should succeed");
+        let secret = PutRequest { lease: 5, ..put("z") };
+        kv.put(with_token(&root, secret)).await.expect("root should be allowed");
         let denied = |what: &str, response: Result<(), Status>| {
             let status = response.expect_err(what);
             assert_eq!(status.code(), Code::PermissionDenied, "{what}: {status}");
@@ -506,37 +396,21 @@ fn requests_from_etcd_advisories_are_denied() {
         let response = lease.lease_time_to_live(with_token(&ann, keys)).await;
         denied("names of keys", response.map(drop));
         // A nested transaction.
-        let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestRange(range(
-            "z", "",
-        ))]))]);
+        let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestRange(range("z", ""))]))]);
         denied("nested", kv.txn(with_token(&ann, nested)).await.map(drop));
         let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestPut(put("z"))]))]);
         denied("nested", kv.txn(with_token(&ann, nested)).await.map(drop));
         // Test puts inside a transaction that return the previous value or attach a lease. From
         // here on, `ann` can write the key `c` but not read it.
         let only_write = permit("reader", Type::Write, "c", "e");
-        let changed = auth
-            .role_grant_permission(with_token(&root, only_write))
-            .await;
+        let changed = auth.role_grant_permission(with_token(&root, only_write)).await;
         changed.expect("root should be allowed");
-        let previous = PutRequest {
-            prev_kv: true,
-            ..put("c")
-        };
+        let previous = PutRequest { prev_kv: true, ..put("c") };
         let previous = txn(vec![Op::RequestPut(previous)]);
-        denied(
-            "previous",
-            kv.txn(with_token(&ann, previous)).await.map(drop),
-        );
-        let joins = PutRequest {
-            lease: 5,
-            ..put("c")
-        };
+        denied("previous", kv.txn(with_token(&ann, previous)).await.map(drop));
+        let joins = PutRequest { lease: 5, ..put("c") };
         let joins = txn(vec![Op::RequestPut(joins)]);
-        denied(
-            "joins a lease",
-            kv.txn(with_token(&ann, joins)).await.map(drop),
-        );
+        denied("joins a lease", kv.txn(with_token(&ann, joins)).await.map(drop));
         // A comparison reveals information about a key.
         let compares = TxnRequest {
             compare: vec![Compare {
@@ -547,10 +421,7 @@ fn requests_from_etcd_advisories_are_denied() {
             }],
             ..TxnRequest::default()
         };
-        denied(
-            "compares",
-            kv.txn(with_token(&ann, compares)).await.map(drop),
-        );
+        denied("compares", kv.txn(with_token(&ann, compares)).await.map(drop));
 
         // Requests without a token.
         let assert_no_user = |what: &str, response: Result<(), Status>| {
@@ -563,9 +434,7 @@ fn requests_from_etcd_advisories_are_denied() {
         let mut maintenance = MaintenanceClient::new(channel);
         let alarms = maintenance.alarm(AlarmRequest::default()).await;
         assert_no_user("alarms", alarms.map(drop));
-        let granted = lease
-            .lease_grant(LeaseGrantRequest { ttl: 60, id: 6 })
-            .await;
+        let granted = lease.lease_grant(LeaseGrantRequest { ttl: 60, id: 6 }).await;
         assert_no_user("grant", granted.map(drop));
         let listed = lease.lease_leases(LeaseLeasesRequest {}).await;
         assert_no_user("leases", listed.map(drop));
@@ -575,9 +444,7 @@ fn requests_from_etcd_advisories_are_denied() {
         assert_no_user("compact", compacted.map(drop));
         let chunks = kv.range_stream(with_token(&ann, range("z", ""))).await;
         denied("streamed range", chunks.map(drop));
-        let saved = maintenance
-            .snapshot(with_token(&ann, SnapshotRequest {}))
-            .await;
+        let saved = maintenance.snapshot(with_token(&ann, SnapshotRequest {})).await;
         denied("a backup", saved.map(drop));
     });
 }
@@ -589,17 +456,12 @@ fn user_without_password_cannot_authenticate() {
         let mut auth = AuthClient::new(server.channel().await);
         prepare(&mut auth, &mut Transcript::default()).await;
         let root = auth.authenticate(login("root", "r")).await;
-        let root = root
-            .expect("authentication should succeed")
-            .into_inner()
-            .token;
+        let root = root.expect("authentication should succeed").into_inner().token;
         let eve = AuthUserAddRequest {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
         };
-        auth.user_add(with_token(&root, eve))
-            .await
-            .expect("root should be allowed");
+        auth.user_add(with_token(&root, eve)).await.expect("root should be allowed");
         let rejected = auth.authenticate(login("eve", "")).await;
         let rejected = rejected.expect_err("authentication should fail");
         assert!(rejected.message().contains("authentication failed"));
@@ -632,42 +494,21 @@ fn unusual_passwords_and_permissions_match_etcd() {
                 password: password.into(),
                 hashed_password: hashed_password.into(),
             };
-            transcript.record(
-                "change",
-                auth.user_change_password(with_token(&root, change)).await,
-            );
+            transcript.record("change", auth.user_change_password(with_token(&root, change)).await);
             for guess in ["", "strong"] {
                 let is_authenticated = auth.authenticate(login(name, guess)).await.is_ok();
-                transcript
-                    .responses
-                    .push(format!("{name} with {guess:?}: {is_authenticated}"));
+                transcript.responses.push(format!("{name} with {guess:?}: {is_authenticated}"));
             }
         }
 
         let mut unknown = permit("reader", Type::Read, "m", "");
-        unknown
-            .perm
-            .as_mut()
-            .expect("permission should be set")
-            .perm_type = 3;
-        transcript.record(
-            "grant",
-            auth.role_grant_permission(with_token(&root, unknown)).await,
-        );
+        unknown.perm.as_mut().expect("permission should be set").perm_type = 3;
+        transcript.record("grant", auth.role_grant_permission(with_token(&root, unknown)).await);
         let ann = auth.authenticate(login("ann", "a")).await;
-        let ann = ann
-            .expect("authentication should succeed")
-            .into_inner()
-            .token;
+        let ann = ann.expect("authentication should succeed").into_inner().token;
         let mut kv = KvClient::new(channel);
-        transcript.record(
-            "unknown type",
-            kv.range(with_token(&ann, range("m", ""))).await,
-        );
-        transcript.record(
-            "no keys",
-            kv.delete_range(with_token(&ann, delete("z", "y"))).await,
-        );
+        transcript.record("unknown type", kv.range(with_token(&ann, range("m", ""))).await);
+        transcript.record("no keys", kv.delete_range(with_token(&ann, delete("z", "y"))).await);
         transcript.responses
     });
 }
@@ -694,9 +535,7 @@ fn keep_alive_stream_fails_after_password_change() {
         renew().await.expect("renewal should succeed");
         let other = auth.user_add(with_token(&root, user("eve", "e"))).await;
         other.expect("root should be allowed");
-        renew()
-            .await
-            .expect("other users' changes should not affect the stream");
+        renew().await.expect("other users' changes should not affect the stream");
         let changed = AuthUserChangePasswordRequest {
             name: "ann".into(),
             password: "b".into(),
@@ -704,9 +543,7 @@ fn keep_alive_stream_fails_after_password_change() {
         };
         let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
-        let rejected = renew()
-            .await
-            .expect_err("renewal should fail after the password change");
+        let rejected = renew().await.expect_err("renewal should fail after the password change");
         assert!(rejected.message().contains("revision of auth store is old"));
     });
 }

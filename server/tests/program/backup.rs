@@ -27,12 +27,7 @@ fn run_command(args: &[&str]) -> (Option<i32>, String, String) {
 
 /// Returns the flags that define a server's identity and its data directory.
 pub fn identity(server: &Server) -> Vec<String> {
-    let flags = [
-        "--name",
-        "--initial-cluster",
-        "--initial-advertise-peer-urls",
-        "--data-dir",
-    ];
+    let flags = ["--name", "--initial-cluster", "--initial-advertise-peer-urls", "--data-dir"];
     let both = flags.map(|flag| [flag.to_owned(), server.flag(flag)]);
     both.concat()
 }
@@ -83,10 +78,7 @@ fn get_at_revision(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, St
 #[test]
 fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     let mut servers = Server::three_with_elections(&[]);
-    let urls: Vec<String> = servers
-        .iter()
-        .map(|server| server.client_url.clone())
-        .collect();
+    let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
     for n in 0..30 {
         retry(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
@@ -99,14 +91,8 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     assert_eq!(saved, format!("Snapshot saved at {file}\n"));
     assert!(terminal_output(&["snapshot", "status", &file]).contains("checking"));
     let (_, status, _) = run_command(&["snapshot", "status", &file, "--write-out=json"]);
-    assert_eq!(
-        after(&status, "\"revision\":").split(',').next(),
-        Some(&*saved_at.to_string())
-    );
-    assert_eq!(
-        after(&status, "\"totalKey\":").split(',').next(),
-        Some("30")
-    );
+    assert_eq!(after(&status, "\"revision\":").split(',').next(), Some(&*saved_at.to_string()));
+    assert_eq!(after(&status, "\"totalKey\":").split(',').next(), Some("30"));
 
     // These writes are acknowledged, but they are not in the snapshot.
     for n in 0..10 {
@@ -129,19 +115,12 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     let new = cluster_id(&restored);
     servers[0].restart();
     until("the restored server to be rejected", || {
-        servers[0]
-            .logged()
-            .contains("it belongs to another cluster")
+        servers[0].logged().contains("it belongs to another cluster")
     });
     let others = urls[1..].join(",");
     retry(&others, &["put", "key0", "of the old"]);
-    let (code, _, _) = run_command(&[
-        "--endpoints",
-        &urls[0],
-        "--command-timeout=1s",
-        "get",
-        "key0",
-    ]);
+    let (code, _, _) =
+        run_command(&["--endpoints", &urls[0], "--command-timeout=1s", "get", "key0"]);
     assert_eq!(code, Some(1), "the restored server should have no quorum");
 
     // The other servers are restored from the same file.
@@ -170,10 +149,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     for old in [2, saved_at, last_revision, last_revision + 1] {
         let (code, _, error) = get_at_revision(&urls[2], "key0", old);
         assert_eq!(code, Some(1));
-        assert!(
-            error.contains("required revision has been compacted"),
-            "{error}"
-        );
+        assert!(error.contains("required revision has been compacted"), "{error}");
     }
     retry(&all, &["put", "key0", "of the new"]);
     let newest = revision(&urls[0]);
@@ -189,10 +165,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
         let row = rows.iter().find(|row| row.contains(&url));
         row.is_some_and(|row| row.contains(", started, ") && row.ends_with(", false"))
     });
-    assert_eq!(
-        retry(&four.client_url, &["get", "key29"]),
-        "key29\nvalue29\n"
-    );
+    assert_eq!(retry(&four.client_url, &["get", "key29"]), "key29\nvalue29\n");
     assert_eq!(revision(&four.client_url), newest);
 
     // Restart an old server with its original data. The new servers reject its connections and keep
@@ -206,17 +179,10 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     until("the old server to be rejected", || {
         servers[2].logged()[before..]
             .contains(&format!("it belongs to cluster {new}, this replica to"))
-            || servers[1]
-                .logged()
-                .contains(&format!(", this replica to {new}"))
+            || servers[1].logged().contains(&format!(", this replica to {new}"))
     });
-    let (code, _, _) = run_command(&[
-        "--endpoints",
-        &urls[2],
-        "--command-timeout=1s",
-        "get",
-        "key0",
-    ]);
+    let (code, _, _) =
+        run_command(&["--endpoints", &urls[2], "--command-timeout=1s", "get", "key0"]);
     assert_eq!(code, Some(1));
     retry(&urls[0], &["put", "without", "it"]);
     assert_eq!(retry(&urls[1], &["get", "without"]), "without\nit\n");
@@ -278,11 +244,7 @@ fn restore_into_existing_empty_directory() {
     assert_eq!(fs::metadata(&dir).expect("path should exist").ino(), before);
     assert!(!Path::new(&dir).join("restoring").exists());
     let (code, _, _) = restore(&file, &one);
-    assert_eq!(
-        code,
-        Some(1),
-        "a second restore should not overwrite the data"
-    );
+    assert_eq!(code, Some(1), "a second restore should not overwrite the data");
     one.restart();
     assert_eq!(retry(&one.client_url, &["get", "key"]), "key\nvalue\n");
 }
@@ -331,9 +293,7 @@ fn offline_commands_as_root_preserve_ownership() {
         return skipped("changing an owner requires root");
     }
     let assert_owned = || {
-        let found = Command::new("find")
-            .args([&data_dir, "-user", "root"])
-            .output();
+        let found = Command::new("find").args([&data_dir, "-user", "root"]).output();
         assert_eq!(text(&found.expect("find should start").stdout), "");
     };
     let recover = ["recover", "--accept-data-loss", "--data-dir", &data_dir];
@@ -377,15 +337,8 @@ fn truncated_or_corrupt_backup_is_rejected() {
     let missing = dir.path().join("nowhere").display().to_string();
     let (code, _, error) = run_command(&["snapshot", "status", &missing]);
     assert_eq!(code, Some(1), "{error}");
-    let (code, _, _) = run_command(&[
-        "snapshot",
-        "restore",
-        &file,
-        "--name",
-        "x",
-        "--initial-cluster",
-        "y",
-    ]);
+    let (code, _, _) =
+        run_command(&["snapshot", "restore", &file, "--name", "x", "--initial-cluster", "y"]);
     assert_eq!(code, Some(2));
     // If the server can't be reached, no file is created.
     let (code, _, _) = run_command(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &missing]);

@@ -24,10 +24,7 @@ fn port_in_use_is_reported() {
         let address = server.flag(flag).replace("http://", "");
         let listener = TcpListener::bind(&address).expect("port should be free");
         let failure = server.failed_start(&[]);
-        failure.assert_error(
-            1,
-            &["cannot listen on ", &address, " in use", "choose another"],
-        );
+        failure.assert_error(1, &["cannot listen on ", &address, " in use", "choose another"]);
         drop(listener);
     }
     server.assert_recovers();
@@ -38,10 +35,8 @@ fn directory_in_use_is_rejected() {
     let server = SeededServer::running();
     let client = free_url();
     let peer = free_url();
-    let failure = server.failed_start(&[
-        ("--listen-client-urls", &client),
-        ("--listen-peer-urls", &peer),
-    ]);
+    let failure =
+        server.failed_start(&[("--listen-client-urls", &client), ("--listen-peer-urls", &peer)]);
     failure.assert_error(1, &["in use by another", "process", "stop that process"]);
     server.assert_has_writes();
 }
@@ -71,19 +66,13 @@ fn data_directory_overrides_initial_flags() {
     let other_url = "http://127.0.0.1:9";
     let cases = [
         ("--initial-cluster-state", "existing".to_owned()),
-        (
-            "--initial-cluster",
-            format!("{own},more=http://127.0.0.1:1"),
-        ),
+        ("--initial-cluster", format!("{own},more=http://127.0.0.1:1")),
         ("--initial-cluster", format!("other={other_url}")),
         ("--initial-cluster", "nonsense".to_owned()),
         ("--initial-advertise-peer-urls", other_url.to_owned()),
         ("--initial-witnesses", "nobody".to_owned()),
         // Another token is only accepted at the recorded address.
-        (
-            "--initial-advertise-peer-urls",
-            server.flag("--initial-advertise-peer-urls"),
-        ),
+        ("--initial-advertise-peer-urls", server.flag("--initial-advertise-peer-urls")),
         ("--initial-cluster-token", "other".to_owned()),
     ];
     for (flag, value) in cases {
@@ -111,11 +100,7 @@ fn newer_format_is_rejected_and_left_intact() {
     let failure = server.failed_start(&[]);
     failure.assert_error(
         1,
-        &[
-            &path.display().to_string(),
-            "format version 99",
-            "use the binary that wrote it",
-        ],
+        &[&path.display().to_string(), "format version 99", "use the binary that wrote it"],
     );
     fs::write(&path, old).expect("file should be writable");
     server.assert_recovers();
@@ -124,35 +109,16 @@ fn newer_format_is_rejected_and_left_intact() {
 #[test]
 fn malformed_urls_and_clusters_are_usage_errors() {
     let mut server = SeededServer::killed();
-    for flag in [
-        "--listen-client-urls",
-        "--listen-peer-urls",
-        "--initial-advertise-peer-urls",
-    ] {
-        for url in [
-            "127.0.0.1:1",
-            "http://",
-            "http://127.0.0.1",
-            "http://a:b",
-            "tcp://a:1",
-        ] {
-            server
-                .failed_start(&[(flag, url)])
-                .assert_error(2, &[flag, url, "is not a valid URL"]);
+    for flag in ["--listen-client-urls", "--listen-peer-urls", "--initial-advertise-peer-urls"] {
+        for url in ["127.0.0.1:1", "http://", "http://127.0.0.1", "http://a:b", "tcp://a:1"] {
+            server.failed_start(&[(flag, url)]).assert_error(2, &[flag, url, "is not a valid URL"]);
         }
     }
     let new = server.data().with_extension("new").display().to_string();
-    let without = [
-        ("--initial-cluster", "other=http://127.0.0.1:1"),
-        ("--data-dir", &new),
-    ];
-    server.failed_start(&without).assert_error(
-        2,
-        &[
-            "--initial-cluster has no entry for --name \"default\"",
-            "other",
-        ],
-    );
+    let without = [("--initial-cluster", "other=http://127.0.0.1:1"), ("--data-dir", &new)];
+    server
+        .failed_start(&without)
+        .assert_error(2, &["--initial-cluster has no entry for --name \"default\"", "other"]);
     server.assert_recovers();
 }
 
@@ -178,11 +144,7 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
         ],
     );
     let reported = offset(&failure.logged);
-    assert!(
-        reported <= at && at - reported < 1_000,
-        "{at}: {}",
-        failure.logged
-    );
+    assert!(reported <= at && at - reported < 1_000, "{at}: {}", failure.logged);
     assert_eq!(
         fs::read(&path).expect("path should exist"),
         flipped,
@@ -197,15 +159,9 @@ fn torn_tail_is_truncated() {
     let mut server = SeededServer::killed();
     let path = server.segment();
     let log = OfflineWal::read(Arc::new(RealDisk), &server.data(), Options::default());
-    let log = log
-        .expect("log should be intact")
-        .expect("log should exist");
-    let write = Write {
-        id: 0,
-        hard_state: log.restored().hard_state,
-        base: None,
-        entries: [].into(),
-    };
+    let log = log.expect("log should be intact").expect("log should exist");
+    let write =
+        Write { id: 0, hard_state: log.restored().hard_state, base: None, entries: [].into() };
     let mut wal = log.open().expect("log should open");
     wal.append(&[&write]).expect("append should succeed");
     drop(wal);
@@ -246,22 +202,14 @@ fn oversized_requests_are_rejected() {
             let status = put.expect_err("oversized put should fail");
             assert!(status.message().contains(text), "{status}");
         }
-        let large = server
-            .client()
-            .get("large", TIMEOUT)
-            .await
-            .expect("server should respond");
+        let large = server.client().get("large", TIMEOUT).await.expect("server should respond");
         assert_eq!(large, None);
     });
     server.assert_has_writes();
 }
 
 fn large(bytes: usize) -> PutRequest {
-    PutRequest {
-        key: "large".into(),
-        value: vec![b'x'; bytes].into(),
-        ..PutRequest::default()
-    }
+    PutRequest { key: "large".into(), value: vec![b'x'; bytes].into(), ..PutRequest::default() }
 }
 
 /// A request of the maximum configurable size must still fit in a message between replicas.
@@ -274,10 +222,7 @@ fn maximum_request_size_can_be_replicated() {
         if let Err(status) = kv.put(large((16 << 20) - 100)).await {
             assert_eq!(status.message(), "etcdserver: request timed out");
         }
-        let request = RangeRequest {
-            key: "large".into(),
-            ..RangeRequest::default()
-        };
+        let request = RangeRequest { key: "large".into(), ..RangeRequest::default() };
         let read = || async { servers[1].kv().await.range(request.clone()).await };
         let found = loop {
             let response = when_available(read).await.expect("read should succeed");
@@ -326,15 +271,11 @@ fn assert_log_failure_stops_the_replica(call: &str) {
         server.0.channel().await;
         let client = server.client();
         let mut acknowledged = 0;
-        while let Outcome::Acknowledged { .. } = client
-            .put(&format!("more/{acknowledged:03}"), "x", TIMEOUT)
-            .await
+        while let Outcome::Acknowledged { .. } =
+            client.put(&format!("more/{acknowledged:03}"), "x", TIMEOUT).await
         {
             acknowledged += 1;
-            assert!(
-                acknowledged < 1_000,
-                "writes are still acknowledged although syncs fail"
-            );
+            assert!(acknowledged < 1_000, "writes are still acknowledged although syncs fail");
         }
         acknowledged
     });
@@ -345,24 +286,17 @@ fn assert_log_failure_stops_the_replica(call: &str) {
     server.assert_recovers();
     let more = block_on(async { server.client().get_all("more/", None).await });
     let (_, more) = more.expect("server should respond");
-    assert!(
-        more.len() >= acknowledged,
-        "{} of {acknowledged}",
-        more.len()
-    );
+    assert!(more.len() >= acknowledged, "{} of {acknowledged}", more.len());
 }
 
 fn position(bytes: &[u8], needle: &[u8]) -> usize {
-    let found = bytes
-        .windows(needle.len())
-        .position(|window| window == needle);
+    let found = bytes.windows(needle.len()).position(|window| window == needle);
     found.expect("log should contain the value")
 }
 
 fn offset(logged: &str) -> usize {
-    let (_, rest) = logged
-        .split_once("is corrupt at byte ")
-        .expect("message should contain the offset");
+    let (_, rest) =
+        logged.split_once("is corrupt at byte ").expect("message should contain the offset");
     let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
     digits.parse().expect("value should be a number")
 }

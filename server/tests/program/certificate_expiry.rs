@@ -35,16 +35,10 @@ fn expiry_times(address: &str) -> BTreeMap<String, Vec<i64>> {
     });
     let mut times = BTreeMap::<String, Vec<i64>>::new();
     for series in metrics.lines().filter(|line| line.starts_with(METRIC)) {
-        let flag = after(series, "flag=\"")
-            .split('"')
-            .next()
-            .expect("series should have a flag label");
+        let flag =
+            after(series, "flag=\"").split('"').next().expect("series should have a flag label");
         let flag_times = times.entry(flag.into()).or_default();
-        flag_times.push(
-            after(series, "} ")
-                .parse()
-                .expect("value should be a number"),
-        );
+        flag_times.push(after(series, "} ").parse().expect("value should be a number"));
         flag_times.sort_unstable();
     }
     times

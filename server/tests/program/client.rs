@@ -38,10 +38,7 @@ fn hex_flag_prints_keys_and_values_in_hexadecimal() {
 fn unanswered_membership_change_has_unknown_outcome() {
     for disconnects in [false, true] {
         let server = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-        let address = server
-            .local_addr()
-            .expect("listener should have an address")
-            .to_string();
+        let address = server.local_addr().expect("listener should have an address").to_string();
         let request = std::thread::spawn(move || {
             let (mut client, _) = server.accept().expect("client should connect");
             // On a busy host, the client may time out before it has sent its request.
@@ -61,10 +58,7 @@ fn unanswered_membership_change_has_unknown_outcome() {
 #[test]
 fn only_timed_out_writes_have_unknown_outcome() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = silent
-        .local_addr()
-        .expect("listener should have an address")
-        .to_string();
+    let address = silent.local_addr().expect("listener should have an address").to_string();
     let request = ["--endpoints", &address, "--command-timeout=200ms"];
     let get = ctl(&[&request[..], &["get", "key"]].concat());
     let put = ctl(&[&request[..], &["put", "key", "x"]].concat());
@@ -79,9 +73,7 @@ fn only_timed_out_writes_have_unknown_outcome() {
 #[test]
 fn read_fails_over_when_connection_breaks() {
     let breaks = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = breaks
-        .local_addr()
-        .expect("listener should have an address");
+    let address = breaks.local_addr().expect("listener should have an address");
     std::thread::spawn(move || {
         for mut client in breaks.incoming().flatten() {
             // Ignore errors, because the connection is closed either way.

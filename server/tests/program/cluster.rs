@@ -16,11 +16,7 @@ async fn put(servers: &[Server], from: usize, key: &str) {
 }
 
 async fn put_value(servers: &[Server], from: usize, key: &str, value: Bytes) {
-    let request = PutRequest {
-        key: Bytes::from(key.to_owned()),
-        value,
-        ..PutRequest::default()
-    };
+    let request = PutRequest { key: Bytes::from(key.to_owned()), value, ..PutRequest::default() };
     eventually_async(async || servers[from].kv().await.put(request.clone()).await).await;
 }
 
@@ -66,19 +62,10 @@ fn acknowledged_writes_survive_kill_9() {
         let old_leader = leader(&servers).await;
         servers[old_leader].kill();
         for n in 0..10 {
-            put(
-                &servers,
-                (old_leader + 1 + n % 2) % 3,
-                &format!("without{n}"),
-            )
-            .await;
+            put(&servers, (old_leader + 1 + n % 2) % 3, &format!("without{n}")).await;
         }
         servers[old_leader].restart();
-        assert_eq!(
-            count(&servers[old_leader]).await,
-            40,
-            "the old leader has caught up"
-        );
+        assert_eq!(count(&servers[old_leader]).await, 40, "the old leader has caught up");
         servers.iter_mut().for_each(Server::kill);
         servers.iter_mut().for_each(Server::restart);
         for server in &servers {
@@ -100,10 +87,8 @@ fn leader_transfers_leadership_before_it_stops_serving() {
             let before = leader.logged().len();
             leader.request_stop();
             while leader.exit_status().is_none() {
-                let request = PutRequest {
-                    key: Bytes::from_static(b"during"),
-                    ..PutRequest::default()
-                };
+                let request =
+                    PutRequest { key: Bytes::from_static(b"during"), ..PutRequest::default() };
                 kv.put(request).await.expect("put should succeed");
             }
             let log = &leader.logged()[before..];
@@ -130,10 +115,7 @@ fn status_reports_commit_index_as_raft_index() {
         let confirmed = tokio::time::timeout(Duration::from_secs(1), unconfirmed).await;
         confirmed.expect_err("write should not commit without a quorum");
         let mut client = MaintenanceClient::new(servers[survivor].channel().await);
-        let status = client
-            .status(StatusRequest {})
-            .await
-            .expect("server should respond");
+        let status = client.status(StatusRequest {}).await.expect("server should respond");
         let status = status.into_inner();
         assert_eq!(status.raft_index, status.raft_applied_index);
     });

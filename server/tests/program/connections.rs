@@ -36,9 +36,7 @@ async fn put(kv: &mut KvClient<Channel>, key: String) {
         value: Bytes::from(vec![b'x'; 100 << 10]),
         ..PutRequest::default()
     };
-    kv.put(request)
-        .await
-        .expect("put should succeed despite other connections");
+    kv.put(request).await.expect("put should succeed despite other connections");
 }
 
 #[test]
@@ -51,9 +49,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
         let half_sent: Vec<TcpStream> = (0..FLOOD)
             .map(|_| {
                 let mut stream = TcpStream::connect(&address).expect("connection should be queued");
-                stream
-                    .write_all(b"GET /hea")
-                    .expect("request should be sent");
+                stream.write_all(b"GET /hea").expect("request should be sent");
                 stream
             })
             .collect();
@@ -83,10 +79,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
 #[test]
 fn idle_connections_use_little_memory_and_block_nothing() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    let limit = Rlimit {
-        current: maximum,
-        maximum,
-    };
+    let limit = Rlimit { current: maximum, maximum };
     setrlimit(Resource::Nofile, limit).expect("raising the soft limit should be allowed");
     // The server limits the number of client connections to half of its open file limit.
     let limit = maximum.map_or(SILENT, |files| files as usize / 2 - 100);
@@ -102,11 +95,7 @@ fn idle_connections_use_little_memory_and_block_nothing() {
         // of the idle connections.
         put(&mut server.kv().await, "late".into()).await;
         let more = server.memory().saturating_sub(before);
-        println!(
-            "{} connections: {} KiB of additional memory",
-            silent.len(),
-            more >> 10
-        );
+        println!("{} connections: {} KiB of additional memory", silent.len(), more >> 10);
         assert!(more < silent.len() as u64 * SILENT_BYTES, "{more}");
     });
 }
@@ -119,10 +108,7 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
     let server = Server::single();
     let may_open = |files| {
         let maximum = getrlimit(Resource::Nofile).maximum;
-        let limit = Rlimit {
-            current: files,
-            maximum,
-        };
+        let limit = Rlimit { current: files, maximum };
         prlimit(Some(server.pid()), Resource::Nofile, limit)
             .expect("prlimit should succeed on a child")
     };
@@ -140,17 +126,10 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
                 break status;
             }
         };
-        assert!(
-            rejected.message().contains("too many open files"),
-            "{rejected}"
-        );
+        assert!(rejected.message().contains("too many open files"), "{rejected}");
         may_open(before.current);
         eventually_async(async || {
-            kv.put(PutRequest {
-                key: "key".into(),
-                ..PutRequest::default()
-            })
-            .await
+            kv.put(PutRequest { key: "key".into(), ..PutRequest::default() }).await
         })
         .await;
     });
@@ -164,10 +143,7 @@ fn replica_raises_open_file_limit() {
     let limits = fs::read_to_string(format!("/proc/{}/limits", server.pid()));
     let limits = limits.expect("process should be running");
     let files = limits.lines().find(|line| line.contains("open files"));
-    let files: Vec<&str> = files
-        .expect("field should be present")
-        .split_whitespace()
-        .collect();
+    let files: Vec<&str> = files.expect("field should be present").split_whitespace().collect();
     assert_eq!(files[3..5], ["200", "200"], "soft and hard limits");
 }
 
@@ -184,14 +160,10 @@ fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
 /// Reads the next frame and returns its type and stream ID.
 fn read_frame(stream: &mut TcpStream) -> (u8, u8) {
     let mut header = [0; 9];
-    stream
-        .read_exact(&mut header)
-        .expect("server should respond");
+    stream.read_exact(&mut header).expect("server should respond");
     let [_, middle, low, kind, _, _, _, _, request] = header;
     let mut payload = vec![0; usize::from(u16::from_be_bytes([middle, low]))];
-    stream
-        .read_exact(&mut payload)
-        .expect("server should respond");
+    stream.read_exact(&mut payload).expect("server should respond");
     (kind, request)
 }
 
@@ -204,12 +176,7 @@ fn full_url_is_accepted_as_authority() {
     let mut stream = TcpStream::connect(server.client_url.replace("http://", ""));
     let stream = stream.as_mut().expect("server should accept connections");
     let name = server.client_url.as_bytes();
-    let request = [
-        &b"\x82\x86\x44\x08/version\x41"[..],
-        &[name.len() as u8],
-        name,
-    ]
-    .concat();
+    let request = [&b"\x82\x86\x44\x08/version\x41"[..], &[name.len() as u8], name].concat();
     let sent = [HTTP_2, &frame(HEADERS, &request)].concat();
     stream.write_all(&sent).expect("request should be sent");
     let response_kind = loop {
@@ -228,10 +195,8 @@ fn connection_survives_many_distinct_deadlines() {
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..300 {
-            let mut request = tonic::Request::new(RangeRequest {
-                key: "key".into(),
-                ..RangeRequest::default()
-            });
+            let mut request =
+                tonic::Request::new(RangeRequest { key: "key".into(), ..RangeRequest::default() });
             request.set_timeout(Duration::from_millis(100_000 + number));
             let response = kv.range(request).await;
             response.unwrap_or_else(|status| panic!("request {number}: {status}"));

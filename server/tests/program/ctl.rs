@@ -10,11 +10,8 @@ use crate::common::timeouts::output;
 /// Client timeouts that exceed the server's, so that a busy host does not reach them.
 pub const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
 /// The errors of commands that are not idempotent, if they have already taken effect.
-const ALREADY_DONE: [&str; 3] = [
-    "Peer URLs already exists",
-    "member not found",
-    "can only promote a learner member:",
-];
+const ALREADY_DONE: [&str; 3] =
+    ["Peer URLs already exists", "member not found", "can only promote a learner member:"];
 
 /// Runs the binary. A client command gets long timeouts, unless `args` contains a timeout.
 pub fn ctl(args: &[&str]) -> Output {
@@ -81,12 +78,6 @@ pub fn after<'a>(text: &'a str, label: &str) -> &'a str {
 pub fn revision(endpoint: &str) -> i64 {
     let output = retry(endpoint, &["get", "key0", "--write-out=json"]);
     let number = after(&output, "\"revision\":");
-    let number = number
-        .split([',', '}'])
-        .next()
-        .expect("value should be a number");
-    number
-        .trim_matches('"')
-        .parse()
-        .expect("value should be a number")
+    let number = number.split([',', '}']).next().expect("value should be a number");
+    number.trim_matches('"').parse().expect("value should be a number")
 }

@@ -22,12 +22,8 @@ fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
     timeout.expect("timeout should be set");
     // HTTP/1.0 avoids chunked encoding.
     let request = format!("GET /frames HTTP/1.0\r\n{headers}\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .expect("request should be sent");
-    let lines = BufReader::new(stream)
-        .lines()
-        .map(|line| line.expect("stream should continue"));
+    stream.write_all(request.as_bytes()).expect("request should be sent");
+    let lines = BufReader::new(stream).lines().map(|line| line.expect("stream should continue"));
     let data = lines.filter_map(|line| line.strip_prefix("data: ").map(str::to_owned));
     data.map(|json| serde_json::from_str(&json).expect("frame should be valid JSON"))
 }
@@ -43,11 +39,7 @@ fn three_with_dashboard() -> (Vec<Server>, String) {
 }
 
 fn conditions(frame: &Frame) -> Vec<Condition> {
-    frame
-        .replicas
-        .iter()
-        .map(|replica| replica.condition)
-        .collect()
+    frame.replicas.iter().map(|replica| replica.condition).collect()
 }
 
 fn all_running(frame: &Frame) -> bool {
@@ -70,12 +62,8 @@ fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
         let delays = frame.events.iter().map(|event| frame.time - event.time);
         assert!(delays.fold(0.0, f64::max) < 1000.0, "{frame:?}");
     }
-    let times = |history: Vec<Frame>| {
-        history
-            .into_iter()
-            .map(|frame| frame.time)
-            .collect::<Vec<_>>()
-    };
+    let times =
+        |history: Vec<Frame>| history.into_iter().map(|frame| frame.time).collect::<Vec<_>>();
     // More events may have occurred since.
     assert!(times(history()).starts_with(&times(first)));
 
@@ -108,10 +96,7 @@ fn dashboard_shows_all_members_and_requires_authentication() {
     assert!(http(&dashboard, "/").contains("<html"));
     let mut stream = frames(&dashboard, "");
     let healthy = stream.find(|frame| {
-        let leaders = frame
-            .replicas
-            .iter()
-            .filter(|replica| replica.state == State::Leader);
+        let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
         all_running(frame) && leaders.count() == 1
     });
     let names = healthy.expect("stream should continue").replicas;

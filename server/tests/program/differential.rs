@@ -104,9 +104,8 @@ fn compare(name: &str, steps: Vec<Step>) {
             if expected != actual {
                 let mut step = format!("{step:?}");
                 step.truncate(2000);
-                differences.push(format!(
-                    "step {number}: {step}\n  etcd: {expected}\n  ours: {actual}"
-                ));
+                differences
+                    .push(format!("step {number}: {step}\n  etcd: {expected}\n  ours: {actual}"));
             }
         }
         differences
@@ -125,11 +124,7 @@ fn bytes(text: &str) -> Bytes {
 }
 
 fn put_request(key: &str, value: &str) -> PutRequest {
-    PutRequest {
-        key: bytes(key),
-        value: bytes(value),
-        ..PutRequest::default()
-    }
+    PutRequest { key: bytes(key), value: bytes(value), ..PutRequest::default() }
 }
 
 fn put(key: &str, value: &str) -> Step {
@@ -137,11 +132,7 @@ fn put(key: &str, value: &str) -> Step {
 }
 
 fn range_request(key: &str, end: &str) -> RangeRequest {
-    RangeRequest {
-        key: bytes(key),
-        range_end: bytes(end),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: bytes(key), range_end: bytes(end), ..RangeRequest::default() }
 }
 
 fn range(key: &str, end: &str) -> Step {
@@ -149,35 +140,19 @@ fn range(key: &str, end: &str) -> Step {
 }
 
 fn delete_request(key: &str, end: &str, prev_kv: bool) -> DeleteRangeRequest {
-    DeleteRangeRequest {
-        key: bytes(key),
-        range_end: bytes(end),
-        prev_kv,
-    }
+    DeleteRangeRequest { key: bytes(key), range_end: bytes(end), prev_kv }
 }
 
 fn compact(revision: i64) -> Step {
-    Step::Compact(CompactionRequest {
-        revision,
-        physical: revision % 2 == 0,
-    })
+    Step::Compact(CompactionRequest { revision, physical: revision % 2 == 0 })
 }
 
 fn ops(requests: Vec<Request>) -> Vec<RequestOp> {
-    requests
-        .into_iter()
-        .map(|request| RequestOp {
-            request: Some(request),
-        })
-        .collect()
+    requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect()
 }
 
 fn txn_request(compare: Vec<Compare>, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
-    TxnRequest {
-        compare,
-        success: ops(success),
-        failure: ops(failure),
-    }
+    TxnRequest { compare, success: ops(success), failure: ops(failure) }
 }
 
 fn txn(success: Vec<Request>) -> Step {
@@ -215,10 +190,7 @@ fn puts_and_ranges() {
         steps.push(range(key, end));
         for revision in [-1, 1, 2, 5, 8, 9] {
             let request = range_request(key, end);
-            steps.push(Step::Range(RangeRequest {
-                revision,
-                ..request
-            }));
+            steps.push(Step::Range(RangeRequest { revision, ..request }));
         }
     }
     // Skip unknown sort orders and targets: etcd 3.5.1 panics on them, and later versions reject
@@ -232,12 +204,7 @@ fn puts_and_ranges() {
                     continue;
                 }
                 let request = range_request("\0", "\0");
-                steps.push(Step::Range(RangeRequest {
-                    sort_order,
-                    sort_target,
-                    limit,
-                    ..request
-                }));
+                steps.push(Step::Range(RangeRequest { sort_order, sort_target, limit, ..request }));
             }
         }
     }
@@ -262,51 +229,20 @@ fn puts_and_ranges() {
 #[test]
 fn puts_and_deletes_with_options() {
     let request = put_request("a", "1");
-    let ignore_value = PutRequest {
-        ignore_value: true,
-        ..put_request("a", "")
-    };
-    let missing_lease = PutRequest {
-        lease: 5,
-        ..ignore_value.clone()
-    };
+    let ignore_value = PutRequest { ignore_value: true, ..put_request("a", "") };
+    let missing_lease = PutRequest { lease: 5, ..ignore_value.clone() };
     let steps = vec![
         Step::Put(ignore_value.clone()),
         Step::Put(missing_lease.clone()),
         txn(vec![Request::RequestPut(missing_lease)]),
-        Step::Put(PutRequest {
-            ignore_lease: true,
-            ..request.clone()
-        }),
-        Step::Put(PutRequest {
-            prev_kv: true,
-            ..request.clone()
-        }),
-        Step::Put(PutRequest {
-            prev_kv: true,
-            ..request.clone()
-        }),
-        Step::Put(PutRequest {
-            ignore_value: true,
-            ..request.clone()
-        }),
-        Step::Put(PutRequest {
-            ignore_lease: true,
-            lease: 5,
-            ..request.clone()
-        }),
-        Step::Put(PutRequest {
-            lease: 5,
-            ..request.clone()
-        }),
-        Step::Put(PutRequest {
-            prev_kv: true,
-            ..ignore_value
-        }),
-        Step::Put(PutRequest {
-            ignore_lease: true,
-            ..request
-        }),
+        Step::Put(PutRequest { ignore_lease: true, ..request.clone() }),
+        Step::Put(PutRequest { prev_kv: true, ..request.clone() }),
+        Step::Put(PutRequest { prev_kv: true, ..request.clone() }),
+        Step::Put(PutRequest { ignore_value: true, ..request.clone() }),
+        Step::Put(PutRequest { ignore_lease: true, lease: 5, ..request.clone() }),
+        Step::Put(PutRequest { lease: 5, ..request.clone() }),
+        Step::Put(PutRequest { prev_kv: true, ..ignore_value }),
+        Step::Put(PutRequest { ignore_lease: true, ..request }),
         range("a", ""),
         put("", "x"),
         put("empty value", ""),
@@ -338,25 +274,16 @@ fn compactions() {
         steps.push(compact(revision));
         for at in 0..12 {
             let request = range_request("\0", "\0");
-            steps.push(Step::Range(RangeRequest {
-                revision: at,
-                ..request
-            }));
+            steps.push(Step::Range(RangeRequest { revision: at, ..request }));
         }
     }
     steps.push(txn(vec![
         put_op("c"),
-        Request::RequestRange(RangeRequest {
-            revision: 3,
-            ..range_request("a", "")
-        }),
+        Request::RequestRange(RangeRequest { revision: 3, ..range_request("a", "") }),
     ]));
     steps.push(txn(vec![
         put_op("c"),
-        Request::RequestRange(RangeRequest {
-            revision: 99,
-            ..range_request("a", "")
-        }),
+        Request::RequestRange(RangeRequest { revision: 99, ..range_request("a", "") }),
     ]));
     steps.push(txn(vec![Request::RequestRange(RangeRequest {
         revision: 3,
@@ -371,21 +298,10 @@ fn compactions() {
 #[test]
 fn transaction_rules() {
     let range_op = |key: &str| Request::RequestRange(range_request(key, "\0"));
-    let ignoring = |key: &str| {
-        Request::RequestPut(PutRequest {
-            ignore_value: true,
-            ..put_request(key, "")
-        })
-    };
-    let leased = Request::RequestPut(PutRequest {
-        lease: 9,
-        ..put_request("l", "x")
-    });
-    let many = |count: usize| {
-        (0..count)
-            .map(|n| put_op(&format!("many{n}")))
-            .collect::<Vec<_>>()
-    };
+    let ignoring =
+        |key: &str| Request::RequestPut(PutRequest { ignore_value: true, ..put_request(key, "") });
+    let leased = Request::RequestPut(PutRequest { lease: 9, ..put_request("l", "x") });
+    let many = |count: usize| (0..count).map(|n| put_op(&format!("many{n}"))).collect::<Vec<_>>();
     let steps = vec![
         Step::Txn(TxnRequest::default()),
         txn(vec![put_op("a"), put_op("b"), range_op("a")]),
@@ -410,58 +326,30 @@ fn transaction_rules() {
         txn(vec![put_op("x"), ignoring("missing")]),
         txn(vec![put_op("x"), leased.clone()]),
         range("x", ""),
-        txn(vec![
-            either_op(vec![put_op("n")], vec![put_op("n")]),
-            range_op("a"),
-        ]),
+        txn(vec![either_op(vec![put_op("n")], vec![put_op("n")]), range_op("a")]),
         txn(vec![either_op(vec![put_op("n")], vec![]), put_op("n")]),
-        txn(vec![
-            either_op(vec![put_op("n")], vec![]),
-            either_op(vec![put_op("n")], vec![]),
-        ]),
-        txn(vec![either_op(
-            vec![delete_op("n", "o")],
-            vec![put_op("n")],
-        )]),
-        txn(vec![
-            either_op(vec![delete_op("n", "o")], vec![]),
-            put_op("n"),
-        ]),
-        txn(vec![
-            delete_op("n", "o"),
-            either_op(vec![put_op("n")], vec![]),
-        ]),
-        txn(vec![
-            delete_op("n", "o"),
-            either_op(vec![], vec![put_op("n")]),
-        ]),
+        txn(vec![either_op(vec![put_op("n")], vec![]), either_op(vec![put_op("n")], vec![])]),
+        txn(vec![either_op(vec![delete_op("n", "o")], vec![put_op("n")])]),
+        txn(vec![either_op(vec![delete_op("n", "o")], vec![]), put_op("n")]),
+        txn(vec![delete_op("n", "o"), either_op(vec![put_op("n")], vec![])]),
+        txn(vec![delete_op("n", "o"), either_op(vec![], vec![put_op("n")])]),
         txn(vec![
             either_op(vec![put_op("n")], vec![]),
             either_op(vec![delete_op("n", "o")], vec![]),
         ]),
         range("\0", "\0"),
         txn(vec![either_op(
-            vec![
-                put_op("deep"),
-                either_op(vec![range_op("a"), put_op("deeper")], vec![]),
-            ],
+            vec![put_op("deep"), either_op(vec![range_op("a"), put_op("deeper")], vec![])],
             vec![],
         )]),
-        txn(vec![
-            either_op(vec![ignoring("missing")], vec![]),
-            put_op("x"),
-        ]),
+        txn(vec![either_op(vec![ignoring("missing")], vec![]), put_op("x")]),
         txn(vec![either_op(vec![range_op("a")], vec![]), range_op("a")]),
         txn(many(128)),
         txn(many(129)),
         txn(vec![either_op(many(127), vec![])]),
         txn(vec![either_op(many(128), vec![])]),
         Step::Txn(txn_request(vec![Compare::default()], vec![], vec![])),
-        Step::Txn(txn_request(
-            (0..129).map(|_| Compare::default()).collect(),
-            vec![],
-            vec![],
-        )),
+        Step::Txn(txn_request((0..129).map(|_| Compare::default()).collect(), vec![], vec![])),
         range("\0", "\0"),
     ];
     compare("transactions", steps);
@@ -480,13 +368,7 @@ fn compares() {
         Some(TargetUnion::Lease(0)),
         Some(TargetUnion::Lease(1)),
     ];
-    for (key, end) in [
-        ("a", ""),
-        ("missing", ""),
-        ("a", "z"),
-        ("a", "\0"),
-        ("x", "z"),
-    ] {
+    for (key, end) in [("a", ""), ("missing", ""), ("a", "z"), ("a", "\0"), ("x", "z")] {
         for target in 0..6 {
             for result in 0..5 {
                 for target_union in &unions {
@@ -511,14 +393,8 @@ fn requests_over_the_limit() {
         put("big", &"x".repeat(1_572_864 - 100)),
         put("big", &"x".repeat(1_600_000)),
         put("big", &"x".repeat(2_500_000)),
-        txn(vec![Request::RequestPut(put_request(
-            "big",
-            &"x".repeat(1_600_000),
-        ))]),
-        Step::Range(RangeRequest {
-            keys_only: true,
-            ..range_request("big", "")
-        }),
+        txn(vec![Request::RequestPut(put_request("big", &"x".repeat(1_600_000)))]),
+        Step::Range(RangeRequest { keys_only: true, ..range_request("big", "") }),
     ];
     compare("requests over the limit", steps);
 }

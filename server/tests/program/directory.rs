@@ -21,13 +21,8 @@ fn port_in_use_leaves_no_directory_behind() {
         fs::remove_dir_all(server.data()).expect("path should exist");
         let address = server.flag(flag).replace("http://", "");
         let listener = TcpListener::bind(&address).expect("port should be free");
-        server
-            .failed_start(&[])
-            .assert_error(1, &[&address, " in use", flag]);
-        assert!(
-            !server.data().exists(),
-            "{flag}: the directory should not exist"
-        );
+        server.failed_start(&[]).assert_error(1, &[&address, " in use", flag]);
+        assert!(!server.data().exists(), "{flag}: the directory should not exist");
         let other = free_url();
         let initial_member = format!("default={other}");
         server.0.set_flag("--listen-peer-urls", &other);
@@ -49,9 +44,7 @@ fn server_killed_during_bootstrap_starts_again() {
         let mut command = Command::new(PROGRAM);
         command.args(server.0.args()).stderr(Stdio::null());
         let mut child = command.spawn().expect("process should start");
-        poll("the data directory", Duration::from_micros(100), || {
-            server.data().exists()
-        });
+        poll("the data directory", Duration::from_micros(100), || server.data().exists());
         thread::sleep(Duration::from_millis(delay) / 2);
         child.kill().expect("process should be running");
         child.wait().expect("failed to wait for the process");
@@ -70,17 +63,11 @@ fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
     for files in 9..18 {
         let limited = format!("ulimit -n {files} && exec timeout 5 \"$0\" \"$@\"");
         let mut command = Command::new("/bin/sh");
-        command
-            .args(["-c", &limited, PROGRAM])
-            .args(server.0.args());
+        command.args(["-c", &limited, PROGRAM]).args(server.0.args());
         let logged = ctl::text(&output(&mut command).stderr);
         let is_mentioned = |what: &&str| logged.contains(what);
         let others = ["check the disk", "choose another"];
-        assert_eq!(
-            others.iter().find(|hint| is_mentioned(hint)),
-            None,
-            "{logged}"
-        );
+        assert_eq!(others.iter().find(|hint| is_mentioned(hint)), None, "{logged}");
         hints += usize::from(logged.contains("raise the limit on open files (`ulimit -n`)"));
     }
     assert!(hints > 2, "{hints}");
@@ -96,10 +83,7 @@ fn etcd_data_directory_is_left_untouched() {
     fs::create_dir_all(etcd_dir.join("member/snap")).expect("directory should be created");
     let rejected = server.failed_start(&[("--data-dir", &etcd_dir.display().to_string())]);
     rejected.assert_error(1, &["contains etcd data", "use another --data-dir"]);
-    assert_eq!(
-        fs::read_dir(&etcd_dir).expect("path should exist").count(),
-        1
-    );
+    assert_eq!(fs::read_dir(&etcd_dir).expect("path should exist").count(), 1);
 }
 
 /// The error contains the same hint, regardless of which file or subdirectory is inaccessible.
@@ -118,9 +102,7 @@ fn permission_error_includes_path_and_hint() {
         (closed.clone(), 0o500, &closed.join("new")),
     ];
     for (path, mode, data) in paths {
-        let before = fs::metadata(&path)
-            .expect("path should exist")
-            .permissions();
+        let before = fs::metadata(&path).expect("path should exist").permissions();
         fs::set_permissions(&path, Permissions::from_mode(mode))
             .expect("permissions should be changed");
         let data = data.display().to_string();

@@ -25,17 +25,13 @@ const ALLOWED_ORIGIN: &str = "http://friend.example:8000";
 fn send_request(address: &str, line: &str, headers: &[&str], body: &str) -> String {
     until("the port", || TcpStream::connect(address).is_ok());
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
-    stream
-        .set_read_timeout(Some(TEST_TIMEOUT))
-        .expect("timeout should be set");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("timeout should be set");
     let headers = headers.join("\r\n");
     let length = body.len();
     let request = format!(
         "{line} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     );
-    stream
-        .write_all(request.as_bytes())
-        .expect("request should be sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut response = Vec::new();
     // A server that has not read the body may reset the connection after responding.
     drop(stream.read_to_end(&mut response));
@@ -57,9 +53,7 @@ fn put_by_http2(server: &Server, headers: &[(&str, &str)]) -> StatusCode {
         let mut channel = server.channel().await;
         let ready = std::future::poll_fn(|context| channel.poll_ready(context));
         ready.await.expect("channel should be ready");
-        let response = channel
-            .call(request.expect("request should be valid"))
-            .await;
+        let response = channel.call(request.expect("request should be valid")).await;
         response.expect("request should succeed").status()
     })
 }
@@ -87,14 +81,8 @@ fn only_grpc_reaches_the_services() {
         let response = put_by_http2(&server, &[("content-type", kind)]);
         assert_eq!(response, StatusCode::NOT_FOUND, "{kind}");
     }
-    let browser_headers = [
-        ("content-type", "application/grpc"),
-        ("origin", ALLOWED_ORIGIN),
-    ];
-    assert_eq!(
-        put_by_http2(&server, &browser_headers),
-        StatusCode::FORBIDDEN
-    );
+    let browser_headers = [("content-type", "application/grpc"), ("origin", ALLOWED_ORIGIN)];
+    assert_eq!(put_by_http2(&server, &browser_headers), StatusCode::FORBIDDEN);
     assert!(!has_key(&server));
     put_by_http2(&server, &[("content-type", "application/grpc+proto")]);
     assert!(has_key(&server));
@@ -130,42 +118,25 @@ fn cross_origin_requests_require_cors_flag() {
 fn http_restrictions_match_etcd() {
     let cors = format!("--cors={ALLOWED_ORIGIN}");
     let origin = format!("Origin: {ALLOWED_ORIGIN}");
-    let restricting = [
-        &cors,
-        "--host-whitelist=localhost,::1",
-        "--enable-grpc-gateway=false",
-    ];
+    let restricting = [&cors, "--host-whitelist=localhost,::1", "--enable-grpc-gateway=false"];
     let open = ["--cors=*", "--host-whitelist=*", "--enable-grpc-gateway"];
     let evil = "Host: evil.example";
     let check = |start: &dyn Fn(&[&str]) -> Server| {
         let restricted = start(&restricting);
         let open = start(&open);
-        assert!(
-            !has_key(&restricted) && !has_key(&open),
-            "gRPC should be unrestricted"
-        );
+        assert!(!has_key(&restricted) && !has_key(&open), "gRPC should be unrestricted");
         for (server, line, headers, expected, reader) in [
             (&restricted, "GET /version", &[LOCAL][..], "200", None),
             (&restricted, "GET /version", &["Host: [::1]:1"], "200", None),
             (&restricted, "GET /version", &[evil], "421", None),
             (&restricted, "POST /v3/kv/put", &[LOCAL], "404", None),
-            (
-                &restricted,
-                "OPTIONS /v3/kv/put",
-                &[LOCAL, &origin],
-                "200",
-                Some(ALLOWED_ORIGIN),
-            ),
+            (&restricted, "OPTIONS /v3/kv/put", &[LOCAL, &origin], "200", Some(ALLOWED_ORIGIN)),
             (&open, "POST /v3/kv/put", &[evil, &origin], "200", Some("*")),
         ] {
             let response = send_request(server.address(), line, headers, PUT_JSON);
             let mut lines = response.lines();
             let shared = lines.find_map(|line| line.strip_prefix("access-control-allow-origin: "));
-            assert_eq!(
-                (code(&response), shared),
-                (expected, reader),
-                "{line} {headers:?}"
-            );
+            assert_eq!((code(&response), shared), (expected, reader), "{line} {headers:?}");
         }
     };
     check(&Server::single_with);
@@ -200,11 +171,9 @@ fn each_port_serves_only_its_own_endpoints() {
         &format!("--listen-client-http-urls=http://{http}"),
         &format!("--listen-metrics-urls=http://{metrics}"),
     ]);
-    for (address, version, gateway) in [
-        (server.address(), "404", "404"),
-        (&http, "200", "200"),
-        (&metrics, "200", "404"),
-    ] {
+    for (address, version, gateway) in
+        [(server.address(), "404", "404"), (&http, "200", "200"), (&metrics, "200", "404")]
+    {
         let output = send_request(address, "GET /version", &[LOCAL], "");
         let put = send_request(address, "POST /v3/kv/put", &[LOCAL], PUT_JSON);
         assert_eq!((code(&output), code(&put)), (version, gateway), "{address}");
@@ -240,32 +209,16 @@ fn stream_and_learner_limits_are_enforced() {
     let server = start_server(&["--max-concurrent-streams=7", "--max-learners=0"]);
     let mut stream =
         TcpStream::connect(server.address()).expect("server should accept connections");
-    stream
-        .set_read_timeout(Some(TEST_TIMEOUT))
-        .expect("timeout should be set");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("timeout should be set");
     stream.write_all(HTTP_2).expect("request should be sent");
     let mut head = [0; 9];
-    stream
-        .read_exact(&mut head)
-        .expect("SETTINGS frame should arrive");
+    stream.read_exact(&mut head).expect("SETTINGS frame should arrive");
     let mut settings = vec![0; head[2].into()];
-    stream
-        .read_exact(&mut settings)
-        .expect("SETTINGS frame should arrive");
+    stream.read_exact(&mut settings).expect("SETTINGS frame should arrive");
     // SETTINGS_MAX_CONCURRENT_STREAMS has the identifier 3.
-    assert!(
-        settings
-            .chunks(6)
-            .any(|setting| setting == [0, 3, 0, 0, 0, 7])
-    );
+    assert!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, 7]));
 
-    let add = [
-        "member",
-        "add",
-        "m",
-        "--learner",
-        "--peer-urls=http://127.0.0.1:9",
-    ];
+    let add = ["member", "add", "m", "--learner", "--peer-urls=http://127.0.0.1:9"];
     let rejected = ctl(&[&["--endpoints", &server.client_url], &add[..]].concat());
     assert!(!rejected.status.success(), "{rejected:?}");
     assert!(text(&rejected.stderr).contains("learner"), "{rejected:?}");

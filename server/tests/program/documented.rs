@@ -14,9 +14,7 @@ use crate::common::{PROGRAM, Server, http};
 /// Returns the table rows in the section `title`, as a map from name to description.
 fn rows(title: &str) -> BTreeMap<String, String> {
     let document = fs::read_to_string("docs/etcd-compatibility.md").expect("path should exist");
-    let section = document
-        .split("\n## ")
-        .find(|section| section.starts_with(title));
+    let section = document.split("\n## ").find(|section| section.starts_with(title));
     let lines = section.expect("section should exist").lines();
     let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let rows = rows.map(|(name, description)| (name.to_owned(), description.to_owned()));
@@ -28,14 +26,8 @@ fn methods() -> Vec<String> {
     for file in fs::read_dir("api/proto").expect("path should exist") {
         let file = file.expect("directory should be readable").path();
         let mut service = String::new();
-        for line in fs::read_to_string(file)
-            .expect("file should be readable")
-            .lines()
-        {
-            let second = line
-                .split([' ', '('])
-                .filter(|word| !word.is_empty())
-                .nth(1);
+        for line in fs::read_to_string(file).expect("file should be readable").lines() {
+            let second = line.split([' ', '(']).filter(|word| !word.is_empty()).nth(1);
             match second {
                 Some(name) if line.starts_with("service ") => service = name.into(),
                 Some(name) if line.starts_with("  rpc ") => {
@@ -77,9 +69,7 @@ fn every_flag_is_documented_correctly() {
     let all = flags(ServeArgs::augment_args);
     assert_eq!(rows.keys().cloned().collect::<Vec<_>>(), all);
     let starts_with = |word: &str| {
-        let rows = rows
-            .iter()
-            .filter(|(_, description)| description.starts_with(word));
+        let rows = rows.iter().filter(|(_, description)| description.starts_with(word));
         rows.map(|(flag, _)| flag.clone()).collect::<Vec<_>>()
     };
     let missing = starts_with("ignored");
@@ -92,10 +82,7 @@ fn every_flag_is_documented_correctly() {
     for flag in rejected {
         let serve = timeouts::output(Command::new(PROGRAM).args(["serve", &format!("{flag}=x")]));
         let logged = String::from_utf8_lossy(&serve.stderr).into_owned();
-        assert!(
-            serve.status.code() == Some(2) && logged.contains(&flag),
-            "{logged}"
-        );
+        assert!(serve.status.code() == Some(2) && logged.contains(&flag), "{logged}");
     }
 }
 
@@ -104,9 +91,7 @@ fn every_metric_is_documented() {
     let server = Server::single();
     block_on(server.channel());
     let document = http(server.address(), "/metrics");
-    let types = document
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE "));
+    let types = document.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let printed = types.filter_map(|line| line.split(' ').next());
     let rows = rows("Metrics");
     let missing: Vec<&str> = printed.filter(|name| !rows.contains_key(*name)).collect();

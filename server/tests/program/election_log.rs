@@ -15,13 +15,7 @@ fn logs_explain_election_caused_by_slow_sync() {
     for server in &servers {
         retry(&server.client_url, &["get", "key"]);
     }
-    let slowly = [
-        "-f",
-        "-e",
-        "trace=fdatasync",
-        "-e",
-        "inject=fdatasync:delay_enter=1500000",
-    ];
+    let slowly = ["-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=1500000"];
     let mut is_traced = true;
     // On a busy host, a leader may be replaced for another reason before its disk lags.
     until("the logs to explain an election", || {

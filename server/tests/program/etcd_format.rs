@@ -44,29 +44,18 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
             ..DeleteRangeRequest::default()
         }),
         put(1),
-        Kind::Compact(CompactionRequest {
-            revision: 3,
-            physical: false,
-        }),
+        Kind::Compact(CompactionRequest { revision: 3, physical: false }),
         Kind::AddUser(AuthUserAddRequest {
             name: "root".into(),
             hashed_password: "hash".into(),
             ..AuthUserAddRequest::default()
         }),
-        Kind::AddRole(AuthRoleAddRequest {
-            name: "role".into(),
-        }),
+        Kind::AddRole(AuthRoleAddRequest { name: "role".into() }),
         Kind::GrantPermission(AuthRoleGrantPermissionRequest {
             name: "role".into(),
-            perm: Some(Permission {
-                key: "a".into(),
-                ..Permission::default()
-            }),
+            perm: Some(Permission { key: "a".into(), ..Permission::default() }),
         }),
-        Kind::GrantRole(AuthUserGrantRoleRequest {
-            user: "root".into(),
-            role: "root".into(),
-        }),
+        Kind::GrantRole(AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() }),
         Kind::EnableAuth(EnableAuth {}),
     ]);
     let mut position = LogId::new(0, 1);
@@ -79,8 +68,7 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
     committed.expect("in-memory store should not fail");
     let mut stored = Vec::new();
     let mut view = store.snapshot().expect("in-memory store should not fail");
-    view.write_to(&mut stored)
-        .expect("in-memory store should not fail");
+    view.write_to(&mut stored).expect("in-memory store should not fail");
     stored
 }
 
@@ -119,11 +107,7 @@ fn store_round_trips_through_etcd_format() {
             (before.revision, before.compacted)
         );
         let leases = |checkpoint: &littleraft_server::store::Checkpoint| {
-            let leases = checkpoint
-                .registry
-                .leases
-                .values()
-                .map(|lease| (lease.id, lease.ttl));
+            let leases = checkpoint.registry.leases.values().map(|lease| (lease.id, lease.ttl));
             leases.collect::<Vec<_>>()
         };
         assert_eq!(leases(checkpoint), leases(&before));
@@ -142,37 +126,27 @@ fn store_round_trips_through_etcd_format() {
 fn corrupt_etcd_snapshot_is_rejected() {
     let dir = temp_dir();
     let (file, bytes) = write_etcd_snapshot(&dir, &store(5, 10));
-    let mut args = BackupArgs {
-        file: dir.path().join("etcds"),
-        skip_hash_check: false,
-    };
+    let mut args = BackupArgs { file: dir.path().join("etcds"), skip_hash_check: false };
     let rejected = |args: &BackupArgs, reason: &str| {
         let error = Backup::open(args).expect_err("corrupt snapshot should be rejected");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert!(error.to_string().contains(reason), "{error}");
     };
-    assert!(
-        Backup::open(&args)
-            .expect("snapshot should be valid")
-            .is_etcd_format()
-    );
+    assert!(Backup::open(&args).expect("snapshot should be valid").is_etcd_format());
     // Without the hash, the file looks like a copy of etcd's database file.
     let length = (bytes - HASH_BYTES) as u64;
     file.set_len(length).expect("file should be truncated");
     rejected(&args, "add --skip-hash-check");
     args.skip_hash_check = true;
     Backup::open(&args).expect("snapshot should be valid");
-    file.set_len(length - PAGE_BYTES as u64)
-        .expect("file should be truncated");
+    file.set_len(length - PAGE_BYTES as u64).expect("file should be truncated");
     rejected(&args, "the file is truncated");
     args.skip_hash_check = false;
-    file.set_len(length - 100)
-        .expect("file should be truncated");
+    file.set_len(length - 100).expect("file should be truncated");
     rejected(&args, "or is truncated");
     file.set_len(length).expect("file should be extended");
     let hash = [7; HASH_BYTES];
-    file.write_all_at(&hash, length)
-        .expect("write should succeed");
+    file.write_all_at(&hash, length).expect("write should succeed");
     rejected(&args, "SHA-256 checksum mismatch");
 }
 
@@ -184,12 +158,10 @@ fn corrupt_etcd_snapshot_never_panics() {
     let (file, bytes) = write_etcd_snapshot(&dir, &store(40, 60));
     let bytes = bytes - HASH_BYTES;
     let mut intact = vec![0; bytes];
-    file.read_exact_at(&mut intact, 0)
-        .expect("path should exist");
+    file.read_exact_at(&mut intact, 0).expect("path should exist");
     let mut rejected = 0;
     let mut try_with = |at: usize, corruption: &[u8]| {
-        file.write_all_at(corruption, at as u64)
-            .expect("write should succeed");
+        file.write_all_at(corruption, at as u64).expect("write should succeed");
         rejected += usize::from(read(&file, bytes).is_err());
         file.write_all_at(&intact[at..at + corruption.len()], at as u64)
             .expect("write should succeed");

@@ -44,21 +44,12 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     let mut ours = Server::single_with(&named);
     let littleraft = PathBuf::from(PROGRAM);
     let restored = restore(&littleraft, &[&from_etcd], &mut ours);
-    assert!(
-        restored.contains("only if etcd has accepted no writes since"),
-        "{restored}"
-    );
+    assert!(restored.contains("only if etcd has accepted no writes since"), "{restored}");
     for server in [&first, &ours] {
         let url = &server.client_url;
-        assert_eq!(
-            retry(url, &["--user=one:first", "get", "key3"]),
-            "key3\n3\n"
-        );
+        assert_eq!(retry(url, &["--user=one:first", "get", "key3"]), "key3\n3\n");
         let rejected = ctl(&["--endpoints", url, "--user=one:first", "get", "other"]);
-        assert!(
-            text(&rejected.stderr).contains("permission denied"),
-            "{rejected:?}"
-        );
+        assert!(text(&rejected.stderr).contains("permission denied"), "{rejected:?}");
         Accounts::at(url).disable();
     }
     assert_eq!(visible_state(&ours), visible_state(&first));
@@ -77,19 +68,13 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     block_on(async {
         let mut kv = second.kv().await;
         for number in 0..1000 {
-            kv.put(put(&format!("new{}", number % 300), "x"))
-                .await
-                .expect("put should succeed");
+            kv.put(put(&format!("new{}", number % 300), "x")).await.expect("put should succeed");
         }
     });
     retry(url, &["del", "key", "--prefix"]);
     Accounts::at(url).delete_role("reader");
     let lease = retry(url, &["lease", "list"]);
-    let lease = lease
-        .lines()
-        .last()
-        .expect("a lease should exist")
-        .to_owned();
+    let lease = lease.lines().last().expect("a lease should exist").to_owned();
     retry(url, &["lease", "revoke", &lease]);
     retry(url, &["compaction", "900", "--physical"]);
     let again = file("again");
@@ -101,10 +86,7 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     assert_eq!(ctl::revision(&ours.client_url), revision + 1000);
     let earlier = format!("--rev={revision}");
     let rejected = ctl(&["--endpoints", &ours.client_url, "get", "a", &earlier]);
-    assert!(
-        text(&rejected.stderr).contains("has been compacted"),
-        "{rejected:?}"
-    );
+    assert!(text(&rejected.stderr).contains("has been compacted"), "{rejected:?}");
 }
 
 fn put(key: &str, value: &str) -> PutRequest {
@@ -122,9 +104,7 @@ fn write_test_data(server: &Server) {
         let mut kv = server.kv().await;
         for number in 0..20 {
             let key = format!("key{}", number % 4);
-            kv.put(put(&key, &number.to_string()))
-                .await
-                .expect("put should succeed");
+            kv.put(put(&key, &number.to_string())).await.expect("put should succeed");
         }
         let ops = [
             Request::RequestPut(put("key3", "3")),
@@ -143,15 +123,10 @@ fn write_test_data(server: &Server) {
     });
     for (ttl, keys) in [("1000", 2), ("2000", 0)] {
         let granted = retry(url, &["lease", "grant", ttl]);
-        let lease = after(&granted, "lease ")
-            .split(' ')
-            .next()
-            .expect("output should contain an ID");
+        let lease =
+            after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
         for key in 0..keys {
-            retry(
-                url,
-                &["put", &format!("leased{key}"), "x", "--lease", lease],
-            );
+            retry(url, &["put", &format!("leased{key}"), "x", "--lease", lease]);
         }
     }
     retry(url, &["compaction", &COMPACTED.to_string()]);
@@ -181,15 +156,8 @@ fn restore(program: &Path, args: &[&str], server: &mut Server) -> String {
     server.kill();
     // The directory is missing if the server was killed before creating it.
     drop(fs::remove_dir_all(server.flag("--data-dir")));
-    let flags = [
-        "--name",
-        "--initial-cluster",
-        "--initial-advertise-peer-urls",
-        "--data-dir",
-    ];
-    let flags = flags
-        .map(|flag| [flag.to_owned(), server.flag(flag)])
-        .concat();
+    let flags = ["--name", "--initial-cluster", "--initial-advertise-peer-urls", "--data-dir"];
+    let flags = flags.map(|flag| [flag.to_owned(), server.flag(flag)]).concat();
     let mut command = Command::new(program);
     let output = timeouts::output(command.args(["snapshot", "restore"]).args(args).args(flags));
     assert!(output.status.success(), "{output:?}");
@@ -203,18 +171,9 @@ fn visible_state(server: &Server) -> Vec<Value> {
     let output = |args: &[&str]| {
         let output = retry(url, &[args, &["--write-out=json"]].concat());
         let mut output: Value = serde_json::from_str(&output).expect("JSON should be valid");
-        let fields = output
-            .as_object_mut()
-            .expect("output should be a JSON object");
+        let fields = output.as_object_mut().expect("output should be a JSON object");
         // These fields depend on the cluster or the time.
-        for field in [
-            "header",
-            "cluster_id",
-            "member_id",
-            "raft_term",
-            "revision",
-            "ttl",
-        ] {
+        for field in ["header", "cluster_id", "member_id", "raft_term", "revision", "ttl"] {
             fields.remove(field);
         }
         // etcd returns a lease's keys in arbitrary order.
@@ -246,9 +205,7 @@ fn events(server: &Server, newest: i64) -> Vec<Value> {
             start_revision: COMPACTED + 1,
             ..WatchCreateRequest::default()
         };
-        watches
-            .send_request(RequestUnion::CreateRequest(watch))
-            .await;
+        watches.send_request(RequestUnion::CreateRequest(watch)).await;
         let mut events = Vec::new();
         let mut up_to = 0;
         while up_to < newest {

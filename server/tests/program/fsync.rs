@@ -18,16 +18,7 @@ const WRITES: usize = 40;
 
 /// Records each thread's writes and syncs in a file, with start times and durations.
 fn trace(server: &Server) -> Option<Child> {
-    let calls = [
-        "-ff",
-        "-ttt",
-        "-T",
-        "-y",
-        "-s",
-        "4000",
-        "-e",
-        "trace=pwrite64,fdatasync",
-    ];
+    let calls = ["-ff", "-ttt", "-T", "-y", "-s", "4000", "-e", "trace=pwrite64,fdatasync"];
     // Delay each sync, so that the test detects a write that is acknowledged before its sync has
     // finished.
     let slow = ["-e", "inject=fdatasync:delay_enter=10000"];
@@ -47,9 +38,7 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
         .ok()?;
     let mut logged = String::new();
     let mut stderr = BufReader::new(strace.stderr.as_mut().expect("stream should be piped"));
-    stderr
-        .read_line(&mut logged)
-        .expect("strace output should be UTF-8");
+    stderr.read_line(&mut logged).expect("strace output should be UTF-8");
     if logged.contains("attached") {
         return Some(strace);
     }
@@ -79,9 +68,7 @@ fn synced_at(thread: &str, key: &str) -> Option<f64> {
 
 fn now() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since
-        .expect("clock should be after the Unix epoch")
-        .as_secs_f64()
+    since.expect("clock should be after the Unix epoch").as_secs_f64()
 }
 
 #[test]
@@ -98,10 +85,7 @@ fn write_is_synced_on_majority_before_acknowledgment() {
         let mut acknowledged = Vec::new();
         for number in 0..WRITES {
             let key = format!("witness/{number:03}");
-            let request = PutRequest {
-                key: Bytes::from(key.clone()),
-                ..PutRequest::default()
-            };
+            let request = PutRequest { key: Bytes::from(key.clone()), ..PutRequest::default() };
             let mut kv = servers[number % 3].kv().await;
             kv.put(request).await.expect("cluster should have a leader");
             acknowledged.push((key, now()));
@@ -115,9 +99,7 @@ fn write_is_synced_on_majority_before_acknowledgment() {
     let replicas: Vec<Vec<String>> = servers.iter().map(traces).collect();
     for (key, at) in acknowledged {
         let in_time = |thread: &String| synced_at(thread, &key).is_some_and(|synced| synced <= at);
-        let copies = replicas
-            .iter()
-            .filter(|threads| threads.iter().any(in_time));
+        let copies = replicas.iter().filter(|threads| threads.iter().any(in_time));
         let copies = copies.count();
         assert!(copies >= 2, "{key} was synced on {copies} replicas");
     }

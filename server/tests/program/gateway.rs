@@ -32,9 +32,7 @@ fn post_with(headers: &str, server: &Server, path: &str, body: &str) -> HttpResp
         "POST {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n{headers}\
          Content-Length: {length}\r\n\r\n{body}"
     );
-    stream
-        .write_all(request.as_bytes())
-        .expect("request should be sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut lines = BufReader::new(stream);
     let mut first = String::new();
     lines.read_line(&mut first).expect("server should respond");
@@ -47,12 +45,7 @@ impl HttpResponse {
     fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();
-            if self
-                .lines
-                .read_line(&mut line)
-                .expect("read should not time out")
-                == 0
-            {
+            if self.lines.read_line(&mut line).expect("read should not time out") == 0 {
                 return None;
             }
             if line.starts_with('{') {
@@ -80,30 +73,18 @@ fn blank(value: &mut Value) {
 const SCRIPT: &[(&str, &str, usize)] = &[
     ("/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#, 1),
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#, 1),
-    (
-        "/v3/kv/put",
-        r#"{"key":"Zm9v","value":"//79","prev_kv":true}"#,
-        1,
-    ),
+    ("/v3/kv/put", r#"{"key":"Zm9v","value":"//79","prev_kv":true}"#, 1),
     ("/v3beta/kv/put", r#"{"key":"Zm9w"}"#, 1),
     // The gateway accepts two spellings for field names and two formats for numbers. It ignores
     // unknown fields and trailing input.
     ("/v3/kv/range", r#"{"key":"Zg==","rangeEnd":"Zw=="}"#, 1),
-    (
-        "/v3/kv/range",
-        r#"{"key":"Zg==","range_end":"Zw==","limit":1,"keys_only":true}"#,
-        1,
-    ),
+    ("/v3/kv/range", r#"{"key":"Zg==","range_end":"Zw==","limit":1,"keys_only":true}"#, 1),
     (
         "/v3/kv/range",
         r#"{"key":"Zg==","range_end":"Zw==","limit":"1","sort_order":"DESCEND","sort_target":1}"#,
         1,
     ),
-    (
-        "/v3/kv/range",
-        r#"{"key":"Zm9v","revision":"2","unknown":[{}]} and more"#,
-        1,
-    ),
+    ("/v3/kv/range", r#"{"key":"Zm9v","revision":"2","unknown":[{}]} and more"#, 1),
     ("/v3/kv/range", r#"{"key":"Zm9v","revision":99}"#, 1),
     ("/v3/kv/range", r#"{"key":null}"#, 1),
     ("/v3/kv/range", "", 1),
@@ -121,16 +102,8 @@ const SCRIPT: &[(&str, &str, usize)] = &[
         1,
     ),
     ("/v3/kv/deleterange", r#"{"key":"Zm9w"}"#, 1),
-    (
-        "/v3/watch",
-        r#"{"create_request":{"key":"Zm9v","start_revision":"2","prev_kv":true}}"#,
-        2,
-    ),
-    (
-        "/v3/watch",
-        r#"{"create_request":{"key":"eA=="}} {"cancel_request":{"watch_id":"0"}}"#,
-        2,
-    ),
+    ("/v3/watch", r#"{"create_request":{"key":"Zm9v","start_revision":"2","prev_kv":true}}"#, 2),
+    ("/v3/watch", r#"{"create_request":{"key":"eA=="}} {"cancel_request":{"watch_id":"0"}}"#, 2),
     ("/v3/lease/grant", r#"{"TTL":"1000","ID":"7"}"#, 1),
     ("/v3/lease/grant", r#"{"TTL":1000,"ID":7}"#, 1),
     ("/v3/kv/put", r#"{"key":"bGVhc2Vk","lease":"7"}"#, 1),
@@ -140,11 +113,7 @@ const SCRIPT: &[(&str, &str, usize)] = &[
     ("/v3/kv/lease/timetolive", r#"{"ID":"8"}"#, 1),
     ("/v3/lock/lock", r#"{"name":"bG9jaw==","lease":"7"}"#, 1),
     ("/v3/lock/unlock", r#"{"key":"bG9jay83"}"#, 1),
-    (
-        "/v3/election/campaign",
-        r#"{"name":"ZWxlY3Q=","lease":"7","value":"YQ=="}"#,
-        1,
-    ),
+    ("/v3/election/campaign", r#"{"name":"ZWxlY3Q=","lease":"7","value":"YQ=="}"#, 1),
     ("/v3/election/observe", r#"{"name":"ZWxlY3Q="}"#, 1),
     ("/v3/election/leader", r#"{"name":"eA=="}"#, 1),
     ("/v3/election/resign", "{}", 1),
@@ -152,11 +121,7 @@ const SCRIPT: &[(&str, &str, usize)] = &[
     ("/v3/kv/lease/revoke", r#"{"ID":"7"}"#, 1),
     ("/v3/kv/compaction", r#"{"revision":"3"}"#, 1),
     ("/v3/kv/compaction", r#"{"revision":"3"}"#, 1),
-    (
-        "/v3/maintenance/transfer-leadership",
-        r#"{"targetID":"5"}"#,
-        1,
-    ),
+    ("/v3/maintenance/transfer-leadership", r#"{"targetID":"5"}"#, 1),
     ("/v3/maintenance/alarm", "{}", 1),
     ("/v3/maintenance/alarm", r#"{"action":"DEACTIVATE"}"#, 1),
     ("/v3/maintenance/defragment", "{}", 1),
@@ -201,10 +166,8 @@ fn gateway_responses_match_etcd() {
 impl Server {
     /// Waits until the server has a leader.
     async fn wait_until_serving(&self) {
-        let request = littleraft_api::etcdserverpb::RangeRequest {
-            key: "key".into(),
-            ..Default::default()
-        };
+        let request =
+            littleraft_api::etcdserverpb::RangeRequest { key: "key".into(), ..Default::default() };
         let mut kv = self.kv().await;
         eventually_async(async || kv.range(request.clone()).await).await;
     }
@@ -214,11 +177,7 @@ impl Server {
     async fn wait_for_cluster_version(&self) {
         eventually_async(async || {
             let version = http(self.address(), "/version");
-            if version.contains("not_decided") {
-                Err(version)
-            } else {
-                Ok(())
-            }
+            if version.contains("not_decided") { Err(version) } else { Ok(()) }
         })
         .await;
     }
@@ -238,9 +197,7 @@ fn token_is_accepted_with_and_without_bearer_prefix() {
     }
     let response = post(&server, "/v3/auth/authenticate", login).next();
     let response = response.expect("authentication should succeed");
-    let token = response["token"]
-        .as_str()
-        .expect("token should be a string");
+    let token = response["token"].as_str().expect("token should be a string");
     let read = |token: &str| {
         let header = format!("Authorization: {token}\r\n");
         post_with(&header, &server, "/v3/kv/range", r#"{"key":"Zm9v"}"#).code
@@ -297,15 +254,9 @@ fn witness_redirects_clients_to_other_members() {
     let witness = &servers[2];
     timeouts::block_on(witness.channel());
     let mut response = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);
-    let text = response
-        .next()
-        .expect("response should have a body")
-        .to_string();
+    let text = response.next().expect("response should have a body").to_string();
     assert_eq!(response.code, "503", "{text}");
-    assert!(
-        text.contains("a witness and has no data: try another"),
-        "{text}"
-    );
+    assert!(text.contains("a witness and has no data: try another"), "{text}");
 }
 
 #[test]
@@ -317,18 +268,13 @@ fn denied_keep_alive_has_an_error_status() {
         ("/v3/lease/grant", r#"{"ID":7,"TTL":600}"#),
         ("/v3/kv/put", r#"{"key":"Zm9v","lease":7}"#),
         ("/v3/auth/user/add", guest),
-        (
-            "/v3/auth/user/add",
-            r#"{"name":"root","password":"secret"}"#,
-        ),
+        ("/v3/auth/user/add", r#"{"name":"root","password":"secret"}"#),
         ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
         ("/v3/auth/enable", "{}"),
     ] {
         assert_eq!(post(&server, path, body).code, "200", "{path}");
     }
-    let response = post(&server, "/v3/auth/authenticate", guest)
-        .next()
-        .unwrap();
+    let response = post(&server, "/v3/auth/authenticate", guest).next().unwrap();
     let header = format!("Authorization: {}\r\n", response["token"].as_str().unwrap());
     let denied = post_with(&header, &server, "/v3/lease/keepalive", r#"{"ID":7}"#);
     assert_eq!(denied.code, "403");

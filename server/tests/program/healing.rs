@@ -42,25 +42,17 @@ fn wipe(server: &mut Server) {
 /// one occurrence.
 fn corrupt(path: &Path) -> bool {
     let bytes = fs::read(path).expect("path should exist");
-    let file = fs::File::options()
-        .write(true)
-        .open(path)
-        .expect("file should open");
+    let file = fs::File::options().write(true).open(path).expect("file should open");
     let offsets = bytes.windows(VALUE.len()).enumerate();
-    let offsets: Vec<_> = offsets
-        .filter(|(_, window)| *window == VALUE.as_bytes())
-        .collect();
+    let offsets: Vec<_> = offsets.filter(|(_, window)| *window == VALUE.as_bytes()).collect();
     for (at, _) in &offsets {
-        file.write_all_at(b"A", *at as u64)
-            .expect("write should succeed");
+        file.write_all_at(b"A", *at as u64).expect("write should succeed");
     }
     !offsets.is_empty()
 }
 
 fn await_repaired(server: &Server) {
-    until("the repair to finish", || {
-        server.logged().contains(REPAIRED)
-    });
+    until("the repair to finish", || server.logged().contains(REPAIRED));
     let value = retry(&server.client_url, &["get", "key", "--print-value-only"]);
     assert_eq!(value.trim(), VALUE);
 }
@@ -85,10 +77,7 @@ fn corrupt_store_is_repaired() {
 fn shorten_logs(servers: &mut [Server]) {
     for round in 0..2 {
         for number in 0..5 {
-            retry(
-                &servers[0].client_url,
-                &["put", &format!("{round}/{number}"), "x"],
-            );
+            retry(&servers[0].client_url, &["put", &format!("{round}/{number}"), "x"]);
         }
         for server in servers.iter_mut() {
             retry(&server.client_url, &["get", "key"]);
@@ -108,18 +97,13 @@ fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
     fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("path should exist");
     servers[2].restart();
     until("the remedy to be logged", || {
-        servers[2]
-            .logged()
-            .contains("run `recover` on a healthy member")
+        servers[2].logged().contains("run `recover` on a healthy member")
     });
     assert!(data(&servers[2]).join("manifest").exists());
 
     servers[0].restart();
     await_repaired(&servers[2]);
-    assert_eq!(
-        retry(&servers[2].client_url, &["get", "newest"]),
-        "newest\nx\n"
-    );
+    assert_eq!(retry(&servers[2].client_url, &["get", "newest"]), "newest\nx\n");
 }
 
 /// The store's checksums are valid, so only a comparison with the other members detects the
@@ -138,9 +122,7 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
         ..PutRequest::default()
     }));
     assert!(store.execute(position, 0, &put).is_ok());
-    store
-        .commit(position, &library)
-        .expect("commit should succeed");
+    store.commit(position, &library).expect("commit should succeed");
     drop(store);
 
     servers[2].restart();
@@ -148,15 +130,8 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     retry(&servers[0].client_url, &["put", "later", "x"]);
     for message in ["directory and state aside", "to start it anyway"] {
         until("the server to exit", || servers[2].exit_status().is_some());
-        assert_eq!(
-            servers[2].exit_status().and_then(|status| status.code()),
-            Some(3)
-        );
-        assert!(
-            servers[2].logged().contains(message),
-            "{}",
-            servers[2].logged()
-        );
+        assert_eq!(servers[2].exit_status().and_then(|status| status.code()), Some(3));
+        assert!(servers[2].logged().contains(message), "{}", servers[2].logged());
         assert!(data(&servers[2]).join("state/store.redb").exists());
         servers[2].restart();
     }
@@ -200,9 +175,7 @@ fn check_unmounted_volume(server: &mut Server) {
     let member_file = data(server).with_extension("member");
     let before = fs::read(&member_file).ok();
     server.restart();
-    until("the member file to record the volume", || {
-        fs::read(&member_file).ok() != before
-    });
+    until("the member file to record the volume", || fs::read(&member_file).ok() != before);
     server.stop();
     drop(disk);
     server.restart();
@@ -227,9 +200,7 @@ fn old_data_is_deleted_early_on_a_small_disk_once_admitted() {
     assert!(corrupt(&data(&servers[2]).join("state/store.redb")));
     servers[1].kill();
     servers[2].restart();
-    until("the repair to wait", || {
-        servers[2].logged().contains(WAITING)
-    });
+    until("the repair to wait", || servers[2].logged().contains(WAITING));
     assert!(large.exists());
     servers[1].restart();
     await_repaired(&servers[2]);
@@ -258,9 +229,7 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
     }
     for server in &servers[..2] {
         until("the member to wait", || {
-            server
-                .logged()
-                .contains("to bootstrap a new, empty cluster")
+            server.logged().contains("to bootstrap a new, empty cluster")
         });
     }
     let both = format!("{},{}", servers[0].client_url, servers[1].client_url);
@@ -283,24 +252,16 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
     let first = five[0].client_url.clone();
     retry(&first, &["put", "key", VALUE]);
     for server in &five {
-        until("the member file", || {
-            data(server).with_extension("member").exists()
-        });
+        until("the member file", || data(server).with_extension("member").exists());
     }
     retry(&five[4].client_url, &["get", "key"]);
     five[4].stop();
 
     let peer = five[1].flag("--listen-peer-urls");
     let list = members(&first);
-    let id = list
-        .iter()
-        .find(|row| row.contains(&peer))
-        .and_then(|row| row.split(", ").next());
+    let id = list.iter().find(|row| row.contains(&peer)).and_then(|row| row.split(", ").next());
     wipe(&mut five[1]);
-    retry(
-        &first,
-        &["member", "remove", id.expect("member should be listed")],
-    );
+    retry(&first, &["member", "remove", id.expect("member should be listed")]);
     retry(&first, &["member", "add", "m1", "--peer-urls", &peer]);
     five[1].set_flag("--initial-cluster-state", "existing");
     five[1].restart();
@@ -312,10 +273,7 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
     five[2].kill();
     five[3].restart();
     five[4].restart();
-    assert_eq!(
-        retry(&five[4].client_url, &["get", "newest"]),
-        "newest\nx\n"
-    );
+    assert_eq!(retry(&five[4].client_url, &["get", "newest"]), "newest\nx\n");
 }
 
 #[test]
@@ -327,26 +285,16 @@ fn member_with_a_truncated_log_does_not_vote() {
     servers[2].kill();
     let segment = data(&servers[2]).join("0000000000000001.wal");
     let bytes = fs::read(&segment).expect("segment should be readable");
-    let at = bytes
-        .windows(12)
-        .position(|window| window == b"acknowledged");
-    fs::write(
-        &segment,
-        &bytes[..at.expect("segment should contain the write")],
-    )
-    .expect("segment should be writable");
+    let at = bytes.windows(12).position(|window| window == b"acknowledged");
+    fs::write(&segment, &bytes[..at.expect("segment should contain the write")])
+        .expect("segment should be writable");
 
     servers[0].restart();
     servers[2].restart();
-    until("the truncation to be reported", || {
-        servers[2].logged().contains("truncated")
-    });
+    until("the truncation to be reported", || servers[2].logged().contains("truncated"));
     servers[1].restart();
     await_repaired(&servers[2]);
-    let newest = retry(
-        &servers[0].client_url,
-        &["get", "newest", "--print-value-only"],
-    );
+    let newest = retry(&servers[0].client_url, &["get", "newest", "--print-value-only"]);
     assert_eq!(newest.trim(), "acknowledged");
 }
 
@@ -373,14 +321,10 @@ fn running_witness_heals_after_its_directory_is_removed() {
     let servers = Server::cluster_with_elections(TWO_AND_A_WITNESS);
     retry(&servers[0].client_url, &["put", "key", VALUE]);
     let directory = data(&servers[2]);
-    until("its member file", || {
-        directory.with_extension("member").exists()
-    });
+    until("its member file", || directory.with_extension("member").exists());
     fs::rename(&directory, directory.with_extension("old")).expect("rename should succeed");
     until("the repair", || servers[2].logged().contains(REPAIRED));
-    until("the directory to be claimed", || {
-        directory.join("witness").exists()
-    });
+    until("the directory to be claimed", || directory.join("witness").exists());
 }
 
 #[test]
@@ -388,17 +332,11 @@ fn unrepairable_corruption_exits_with_code_3() {
     let mut servers = three(&["--repairs-per-day=0"]);
     fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("store should exist");
     until("the server to exit", || servers[2].exit_status().is_some());
-    assert_eq!(
-        servers[2].exit_status().and_then(|status| status.code()),
-        Some(3)
-    );
+    assert_eq!(servers[2].exit_status().and_then(|status| status.code()), Some(3));
     let log = servers[2].logged();
     assert!(log.contains("cannot repair this member"), "{log}");
     let last = log.lines().last().expect("log should not be empty");
-    assert!(
-        last.contains("store.redb is corrupt") && last.contains("restore a backup"),
-        "{log}"
-    );
+    assert!(last.contains("store.redb is corrupt") && last.contains("restore a backup"), "{log}");
 }
 
 #[test]

@@ -54,14 +54,7 @@ fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
         let hostile = server.channel().await;
         let threads = count(&server, "task");
         let wrong = framed(&login("root", "wrong"));
-        let guess = |_| {
-            call(
-                hostile.clone(),
-                AUTHENTICATE,
-                "",
-                stream::iter([wrong.clone()]),
-            )
-        };
+        let guess = |_| call(hostile.clone(), AUTHENTICATE, "", stream::iter([wrong.clone()]));
         let mut guesses: FuturesUnordered<_> = (0..900).map(guess).collect();
         let first = guesses.next().await.expect("requests should be pending");
         assert_eq!(
@@ -105,14 +98,7 @@ fn unauthenticated_clients_can_send_only_small_messages() {
         with_users(&server).await;
         let channel = server.channel().await;
         let large = framed(&login("root", &"x".repeat(20_000)));
-        let send = || {
-            call(
-                channel.clone(),
-                AUTHENTICATE,
-                "",
-                stream::iter([large.clone()]),
-            )
-        };
+        let send = || call(channel.clone(), AUTHENTICATE, "", stream::iter([large.clone()]));
         let rejected = send().await.expect_err("large message should be rejected");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
 
@@ -162,11 +148,7 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
     let server = Server::single();
     block_on(async { drop(with_users(&server).await) });
     let frame = |kind: u8, flags: u8, call: u8, payload: &[u8]| {
-        [
-            &[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, call],
-            payload,
-        ]
-        .concat()
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, call], payload].concat()
     };
     // The HPACK-encoded request headers: method (POST), scheme (http), path and content type.
     let head = b"\x83\x86\x04\x1f/etcdserverpb.Auth/Authenticate\x0f\x10\x10application/grpc";
@@ -193,12 +175,7 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
         let mut stream = BufReader::new(stream);
         let mut received = Vec::new();
         while !received.ends_with(b"its ping") {
-            assert_ne!(
-                stream
-                    .read_until(b'g', &mut received)
-                    .expect("stream should be open"),
-                0
-            );
+            assert_ne!(stream.read_until(b'g', &mut received).expect("stream should be open"), 0);
         }
     }
     let growth = server.memory().saturating_sub(before) >> 20;
@@ -216,9 +193,7 @@ fn rejected_handshakes_do_not_flood_the_log() {
     until("the port", || TcpStream::connect(address).is_ok());
     for _ in 0..200 {
         let mut stream = TcpStream::connect(address).expect("server should accept connections");
-        stream
-            .write_all(b"no TLS!")
-            .expect("request should be sent");
+        stream.write_all(b"no TLS!").expect("request should be sent");
         drop(std::io::copy(&mut stream, &mut std::io::sink()));
     }
     let warnings = server.logged().matches("rejected client at").count();
@@ -255,23 +230,13 @@ fn unauthorized_write_never_enters_the_log() {
             let response = http(server.address(), "/metrics");
             let name = "etcd_server_proposals_committed_total ";
             let line = response.lines().find_map(|line| line.strip_prefix(name));
-            line.expect("field should be present")
-                .parse::<u64>()
-                .expect("value should be a number")
+            line.expect("field should be present").parse::<u64>().expect("value should be a number")
         };
         let before = proposals();
         for _ in 0..50 {
-            let put = PutRequest {
-                key: "key".into(),
-                ..PutRequest::default()
-            };
-            let put = KvClient::new(channel.clone())
-                .put(with_token(&token, put))
-                .await;
-            assert_eq!(
-                put.expect_err("request should be denied").code(),
-                Code::PermissionDenied
-            );
+            let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+            let put = KvClient::new(channel.clone()).put(with_token(&token, put)).await;
+            assert_eq!(put.expect_err("request should be denied").code(), Code::PermissionDenied);
         }
         let mut locks = LockClient::new(channel.clone());
         for _ in 0..50 {
@@ -292,23 +257,14 @@ fn unauthenticated_endpoints_reveal_no_keys_or_users() {
     let server = Server::single();
     block_on(async {
         let channel = with_users(&server).await;
-        let put = PutRequest {
-            key: "hidden-key".into(),
-            ..PutRequest::default()
-        };
+        let put = PutRequest { key: "hidden-key".into(), ..PutRequest::default() };
         let put = with_token(&authenticate(&channel, "root").await, put);
-        KvClient::new(channel)
-            .put(put)
-            .await
-            .expect("root should be allowed to write");
+        KvClient::new(channel).put(put).await.expect("root should be allowed to write");
     });
     for path in ["/health", "/version", "/metrics", "/debug/vars"] {
         let response = http(server.address(), path);
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-        assert!(
-            !response.contains("hidden-key") && !response.contains("guest"),
-            "{response}"
-        );
+        assert!(!response.contains("hidden-key") && !response.contains("guest"), "{response}");
     }
 }
 
@@ -326,10 +282,7 @@ fn leases_count_toward_the_quota() {
         }
         let rejected = grant(101).await.expect_err("quota should be exhausted");
         assert!(rejected.message().contains("space exceeded"), "{rejected}");
-        let revoked = leases
-            .clone()
-            .lease_revoke(LeaseRevokeRequest { id: 1 })
-            .await;
+        let revoked = leases.clone().lease_revoke(LeaseRevokeRequest { id: 1 }).await;
         revoked.expect("revoke should succeed");
         grant(101).await.expect("write should succeed again");
     });
@@ -365,16 +318,9 @@ fn lagging_member_enforces_newly_enabled_authentication() {
         let [first_channel, second_channel] =
             [servers[0].channel().await, servers[1].channel().await];
         fill(&first_channel, 1).await;
-        let status = servers[0]
-            .client()
-            .status(TEST_TIMEOUT)
-            .await
-            .expect("server should respond");
-        let is_leader = status.leader
-            == status
-                .header
-                .expect("response should have a header")
-                .member_id;
+        let status = servers[0].client().status(TEST_TIMEOUT).await.expect("server should respond");
+        let is_leader =
+            status.leader == status.header.expect("response should have a header").member_id;
         // At least one of the two members is a follower.
         let (lagging, lagging_channel, other) = if is_leader {
             (&servers[1], second_channel, first_channel)
@@ -387,10 +333,7 @@ fn lagging_member_enforces_newly_enabled_authentication() {
         add_users(&other).await;
 
         let kv = KvClient::new(lagging_channel);
-        let compaction = CompactionRequest {
-            revision: 2,
-            physical: false,
-        };
+        let compaction = CompactionRequest { revision: 2, physical: false };
         let resume = async { lagging.resume() };
         let compact = when_available(|| async { kv.clone().compact(compaction).await });
         let (compacted, ()) = tokio::join!(biased; compact, resume);
@@ -410,18 +353,13 @@ fn dashboard_streams_are_limited_and_use_one_file_each() {
         sent.expect("request should be sent");
         let mut stream = BufReader::new(stream);
         let mut status = String::new();
-        stream
-            .read_line(&mut status)
-            .expect("request should succeed");
+        stream.read_line(&mut status).expect("request should succeed");
         (status.contains(" 200 "), stream)
     };
     let before = count(&server, "fd");
     let responses: Vec<_> = (0..100).map(open).collect();
     assert!(count(&server, "fd") - before < 100);
-    assert_eq!(
-        responses.iter().filter(|(is_shown, _)| *is_shown).count(),
-        64
-    );
+    assert_eq!(responses.iter().filter(|(is_shown, _)| *is_shown).count(), 64);
 }
 
 /// jetcd cancels its watch, closes the request stream, and waits for the response stream to end.
@@ -434,9 +372,7 @@ fn watch_stream_ends_after_last_request_and_last_watch() {
         let responses = count_messages(response.expect("stream should open"));
         let responses = timeout(TIMEOUT, responses).await;
         assert_eq!(
-            responses
-                .expect("stream should end in time")
-                .expect("stream should end cleanly"),
+            responses.expect("stream should end in time").expect("stream should end cleanly"),
             2
         );
     });
@@ -450,10 +386,7 @@ fn client_with_backlog_of_small_messages_gets_all_responses() {
         server.channel().await;
         let endpoint =
             Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
-        let channel = endpoint
-            .initial_stream_window_size(16 << 10)
-            .connect()
-            .await;
+        let channel = endpoint.initial_stream_window_size(16 << 10).connect().await;
         let channel = channel.expect("server should accept connections");
         // The limits for unauthenticated connections apply until the first request is handled.
         fill(&channel, 1).await;

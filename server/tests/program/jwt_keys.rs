@@ -13,10 +13,7 @@ use crate::transcript::CHEAP_PASSWORDS;
 /// Runs `openssl` in `dir`, and returns whether it succeeded.
 fn openssl(dir: &TempDir, args: &str) -> bool {
     let mut command = Command::new("openssl");
-    let output = command
-        .current_dir(dir.path())
-        .args(args.split(' '))
-        .output();
+    let output = command.current_dir(dir.path()).args(args.split(' ')).output();
     output.is_ok_and(|output| output.status.success())
 }
 

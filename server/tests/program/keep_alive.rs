@@ -26,9 +26,7 @@ impl Running {
         let lines = BufReader::new(process.stdout.take().expect("stream should be piped")).lines();
         let (sender, printed) = channel();
         std::thread::spawn(move || {
-            lines
-                .map_while(Result::ok)
-                .try_for_each(|line| sender.send(line))
+            lines.map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
         let process = Some(process);
         Self { process, printed }
@@ -59,16 +57,10 @@ impl Drop for Running {
 #[test]
 fn keep_alive_survives_server_failure() {
     let mut servers = Server::three_with_elections(&[]);
-    let urls: Vec<&str> = servers
-        .iter()
-        .map(|server| server.client_url.as_str())
-        .collect();
+    let urls: Vec<&str> = servers.iter().map(|server| server.client_url.as_str()).collect();
     let all = urls.join(",");
     let granted = retry(&all, &["lease", "grant", "15"]);
-    let id = after(&granted, "lease ")
-        .split(' ')
-        .next()
-        .expect("output should contain an ID");
+    let id = after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
     let mut command = Running::start(&all, &["lease", "keep-alive", id]);
     let renewed = format!("lease {id} keepalived with TTL(15)");
     assert_eq!(command.line(), renewed);

@@ -56,16 +56,12 @@ fn member_without_a_store_waits_for_its_peers() {
     let dir = temp_dir();
     let socket = dir.path().join("notify");
     let systemd = UnixDatagram::bind(&socket).expect("socket should be bound");
-    systemd
-        .set_read_timeout(Some(TEST_TIMEOUT))
-        .expect("timeout should be set");
+    systemd.set_read_timeout(Some(TEST_TIMEOUT)).expect("timeout should be set");
     let log = fs::File::create(dir.path().join("log")).expect("log should be created");
     servers[1].start_with(|command| command.env("NOTIFY_SOCKET", socket).stderr(log));
     until("readiness", || {
         let mut message = [0; 100];
-        let length = systemd
-            .recv(&mut message)
-            .expect("notification should arrive");
+        let length = systemd.recv(&mut message).expect("notification should arrive");
         text(&message[..length]).contains("READY=1")
     });
     // A server blocks if its notifications are not read.
@@ -96,15 +92,9 @@ fn member_without_a_store_waits_for_its_peers() {
     }
     let url = &servers[1].client_url;
     retry(url, &["put", "it", "serves"]);
-    assert_eq!(
-        retry(url, &["get", "key", "--print-value-only"]).trim(),
-        "value"
-    );
+    assert_eq!(retry(url, &["get", "key", "--print-value-only"]).trim(), "value");
     let log = fs::read_to_string(dir.path().join("log")).expect("log should be readable");
-    assert!(
-        log.contains("no member has replied") && log.contains("attempts a repair"),
-        "{log}"
-    );
+    assert!(log.contains("no member has replied") && log.contains("attempts a repair"), "{log}");
 }
 
 #[test]
@@ -116,15 +106,10 @@ fn witness_with_a_corrupt_log_waits_and_stops_on_a_signal() {
     let witness = &mut servers[2];
     fs::remove_file(data(witness).join("manifest")).expect("manifest should exist");
     witness.restart();
-    until("the repair to wait", || {
-        witness.logged().matches("running as a witness").count() == 2
-    });
+    until("the repair to wait", || witness.logged().matches("running as a witness").count() == 2);
     for path in ["/health", "/readyz"] {
         let response = http(witness.address(), path);
-        assert!(
-            response.starts_with("HTTP/1.1 503") && response.contains(WAITING),
-            "{response}"
-        );
+        assert!(response.starts_with("HTTP/1.1 503") && response.contains(WAITING), "{response}");
     }
     assert_eq!(witness.stop().code(), Some(3));
 }

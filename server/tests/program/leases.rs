@@ -26,20 +26,11 @@ use crate::ctl::{after, retry};
 use crate::transcript::{Transcript, compare};
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
-    PutRequest {
-        key: key.into(),
-        value: "value".into(),
-        lease,
-        ..PutRequest::default()
-    }
+    PutRequest { key: key.into(), value: "value".into(), lease, ..PutRequest::default() }
 }
 
 fn all() -> RangeRequest {
-    RangeRequest {
-        key: "\0".into(),
-        range_end: "\0".into(),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() }
 }
 
 async fn leases(channel: Channel) -> Vec<String> {
@@ -56,10 +47,7 @@ async fn leases(channel: Channel) -> Vec<String> {
     // A put either detaches the key from its lease or, with `ignore_lease`, leaves the key
     // attached.
     transcript.record("release", kv.put(put("d", 0)).await);
-    let ignoring_lease = PutRequest {
-        ignore_lease: true,
-        ..put("b", 0)
-    };
+    let ignoring_lease = PutRequest { ignore_lease: true, ..put("b", 0) };
     transcript.record("keep", kv.put(ignoring_lease).await);
     for (id, keys) in [(7, true), (-9, true), (7, false), (5, true)] {
         let remaining = lease.lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
@@ -91,21 +79,12 @@ async fn leases(channel: Channel) -> Vec<String> {
     transcript.record("grant", lease.lease_grant(short).await);
     transcript.record("put", kv.put(put("short", 3)).await);
     let exists = async |kv: &mut KvClient<Channel>| {
-        let keys = kv
-            .range(all())
-            .await
-            .expect("request should succeed")
-            .into_inner();
+        let keys = kv.range(all()).await.expect("request should succeed").into_inner();
         keys.kvs.iter().any(|kv| kv.key == "short")
     };
-    let expired = eventually_async(async || {
-        (!exists(&mut kv).await)
-            .then_some(())
-            .ok_or("the key exists")
-    });
-    timeout(TIMEOUT, expired)
-        .await
-        .expect("lease should expire");
+    let expired =
+        eventually_async(async || (!exists(&mut kv).await).then_some(()).ok_or("the key exists"));
+    timeout(TIMEOUT, expired).await.expect("lease should expire");
     transcript.record("after its end", kv.range(all()).await);
     transcript.responses
 }
@@ -114,18 +93,12 @@ async fn locks(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
     let mut kv = KvClient::new(channel.clone());
     let mut lock = LockClient::new(channel);
-    let mut transcript = Transcript {
-        without_codes: true,
-        ..Transcript::default()
-    };
+    let mut transcript = Transcript { without_codes: true, ..Transcript::default() };
     for id in [1, 2, 3] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await;
         transcript.record("grant", granted);
     }
-    let request = |lease| LockRequest {
-        name: "door".into(),
-        lease,
-    };
+    let request = |lease| LockRequest { name: "door".into(), lease };
     transcript.record("lock", lock.lock(request(1)).await);
     transcript.record("lock again", lock.lock(request(1)).await);
     transcript.record("without a lease", lock.lock(request(77)).await);
@@ -137,28 +110,18 @@ async fn locks(channel: Channel) -> Vec<String> {
         async move { lock.lock(request(2)).await }
     });
     wait_for_keys(&mut kv, 2).await;
-    assert!(
-        timeout(Duration::from_millis(100), &mut second)
-            .await
-            .is_err()
-    );
+    assert!(timeout(Duration::from_millis(100), &mut second).await.is_err());
     // The third client cancels its request, which deletes its lock key.
     let mut third = tokio::spawn({
         let mut lock = lock.clone();
         async move { lock.lock(request(3)).await }
     });
     wait_for_keys(&mut kv, 3).await;
-    assert!(
-        timeout(Duration::from_millis(100), &mut third)
-            .await
-            .is_err()
-    );
+    assert!(timeout(Duration::from_millis(100), &mut third).await.is_err());
     third.abort();
     wait_for_keys(&mut kv, 2).await;
 
-    let key = |lease: &str| UnlockRequest {
-        key: format!("door/{lease}").into(),
-    };
+    let key = |lease: &str| UnlockRequest { key: format!("door/{lease}").into() };
     transcript.record("unlock", lock.unlock(key("1")).await);
     transcript.record("the second", second.await.expect("task should not panic"));
     transcript.record("unlock", lock.unlock(key("2")).await);
@@ -184,17 +147,12 @@ async fn elections(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
     let mut kv = KvClient::new(channel.clone());
     let mut election = ElectionClient::new(channel);
-    let mut transcript = Transcript {
-        without_codes: true,
-        ..Transcript::default()
-    };
+    let mut transcript = Transcript { without_codes: true, ..Transcript::default() };
     for id in [1, 2] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await;
         transcript.record("grant", granted);
     }
-    let name = || LeaderRequest {
-        name: "crown".into(),
-    };
+    let name = || LeaderRequest { name: "crown".into() };
     transcript.record("nobody", election.leader(name()).await);
     // etcd does not respond until the election has a leader.
     let observed = tokio::spawn({
@@ -220,19 +178,15 @@ async fn elections(channel: Channel) -> Vec<String> {
         async move { election.campaign(campaign(2, "bob")).await }
     });
     wait_for_keys(&mut kv, 2).await;
-    let proclaim = |value: &'static str| ProclaimRequest {
-        leader: first.leader.clone(),
-        value: value.into(),
-    };
+    let proclaim =
+        |value: &'static str| ProclaimRequest { leader: first.leader.clone(), value: value.into() };
     transcript.record("proclaim", election.proclaim(proclaim("anna")).await);
     let observation = observed.message().await.map(Response::new);
     transcript.record("observed", observation);
     transcript.record("again", election.campaign(campaign(1, "annika")).await);
     let observation = observed.message().await.map(Response::new);
     transcript.record("observed", observation);
-    let resign = || ResignRequest {
-        leader: first.leader.clone(),
-    };
+    let resign = || ResignRequest { leader: first.leader.clone() };
     transcript.record("resign", election.resign(resign()).await);
     transcript.record("the second", second.await.expect("task should not panic"));
     let observation = observed.message().await.map(Response::new);
@@ -242,10 +196,7 @@ async fn elections(channel: Channel) -> Vec<String> {
     let empty = ResignRequest { leader: None };
     transcript.record("resign without a leader key", election.resign(empty).await);
     let empty = ProclaimRequest::default();
-    transcript.record(
-        "proclaim without a leader key",
-        election.proclaim(empty).await,
-    );
+    transcript.record("proclaim without a leader key", election.proclaim(empty).await);
     transcript.record("at the end", kv.range(all()).await);
     transcript.responses
 }
@@ -279,42 +230,26 @@ fn assert_responses(scenario: impl AsyncFn(Channel) -> Vec<String>, expected: &[
 
 #[test]
 fn lock_passes_to_the_next_waiter() {
-    let steps = [
-        ("lock", "door/1"),
-        ("the second", "door/2"),
-        ("at the end", "kvs: []"),
-    ];
+    let steps = [("lock", "door/1"), ("the second", "door/2"), ("at the end", "kvs: []")];
     assert_responses(locks, &steps);
 }
 
 #[test]
 fn observer_receives_each_leader() {
-    let steps = [
-        ("observed", "ann"),
-        ("the second", "crown/2"),
-        ("observed", "bob"),
-    ];
+    let steps = [("observed", "ann"), ("the second", "crown/2"), ("observed", "bob")];
     assert_responses(elections, &steps);
 }
 
 #[test]
 fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
-    let flags = [
-        "--feature-gates=LeaseCheckpoint=true",
-        "--lease-checkpoint-interval=3",
-    ];
+    let flags = ["--feature-gates=LeaseCheckpoint=true", "--lease-checkpoint-interval=3"];
     let mut server = Server::single_with(&flags);
     let url = server.client_url.clone();
     let granted = retry(&url, &["lease", "grant", "600"]);
     let id = &after(&granted, "lease ")[..16];
     let remaining = || -> u64 {
         let text = retry(&url, &["lease", "timetolive", id]);
-        after(&text, "remaining(")
-            .split('s')
-            .next()
-            .unwrap()
-            .parse()
-            .unwrap()
+        after(&text, "remaining(").split('s').next().unwrap().parse().unwrap()
     };
     until("several checkpoints", || remaining() < 585);
     server.kill();

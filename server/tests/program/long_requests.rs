@@ -12,10 +12,7 @@ fn memory_kb(server: &Server) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid()));
     let status = status.expect("process should be running");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let peak = peak
-        .expect("field should be present")
-        .trim_end_matches("kB")
-        .trim();
+    let peak = peak.expect("field should be present").trim_end_matches("kB").trim();
     peak.parse().expect("value should be a number")
 }
 
@@ -29,10 +26,8 @@ fn sorting_by_value_does_not_hold_all_values_in_memory() {
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {
-            let put = PutRequest {
-                value: vec![b'x'; 1 << 20].into(),
-                ..put(format!("many/{number}"))
-            };
+            let put =
+                PutRequest { value: vec![b'x'; 1 << 20].into(), ..put(format!("many/{number}")) };
             kv.put(put).await.expect("write should succeed");
         }
         let before = memory_kb(&server);

@@ -34,10 +34,9 @@ fn server_without_quorum_is_live_but_not_ready() {
         "ok\n",
     ];
     // A server is not ready during an election.
-    for (path, end) in [
-        ("/readyz?verbose", checks.join("\n")),
-        ("/readyz", "\r\n\r\nok\n".to_owned()),
-    ] {
+    for (path, end) in
+        [("/readyz?verbose", checks.join("\n")), ("/readyz", "\r\n\r\nok\n".to_owned())]
+    {
         until(&end, || servers[0].http_get(path).ends_with(&end));
     }
     for verbose in ["verbose", "verbose=true", "exclude=x&verbose=1"] {
@@ -48,17 +47,11 @@ fn server_without_quorum_is_live_but_not_ready() {
     let others = servers.split_off(1);
     let one = &servers[0];
     drop(others);
-    until("the loss of the leader", || {
-        one.http_get("/health").contains("RAFT NO LEADER")
-    });
+    until("the loss of the leader", || one.http_get("/health").contains("RAFT NO LEADER"));
     block_on(async {
         let mut health = HealthClient::new(one.channel().await);
         let all = HealthCheckRequest::default();
-        let now = health
-            .check(all)
-            .await
-            .expect("server should respond")
-            .into_inner();
+        let now = health.check(all).await.expect("server should respond").into_inner();
         assert_eq!(
             now.status(),
             ServingStatus::Serving,
@@ -66,24 +59,14 @@ fn server_without_quorum_is_live_but_not_ready() {
         );
         let service = "etcdserverpb.Unknown".into();
         let unknown = health.check(HealthCheckRequest { service }).await;
-        assert_eq!(
-            unknown
-                .expect_err("unknown service should be rejected")
-                .code(),
-            Code::NotFound
-        );
+        assert_eq!(unknown.expect_err("unknown service should be rejected").code(), Code::NotFound);
     });
     let ready = one.http_get("/readyz");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
-    assert!(
-        ready.contains("[-]linearizable_read failed: etcdserver: "),
-        "{ready}"
-    );
-    for path in [
-        "/livez",
-        "/readyz/serializable_read",
-        "/readyz?exclude=linearizable_read&exclude=unknown",
-    ] {
+    assert!(ready.contains("[-]linearizable_read failed: etcdserver: "), "{ready}");
+    for path in
+        ["/livez", "/readyz/serializable_read", "/readyz?exclude=linearizable_read&exclude=unknown"]
+    {
         let response = one.http_get(path);
         assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
     }
@@ -126,18 +109,8 @@ fn members_have_equal_hashes_at_equal_revisions() {
     assert_eq!(older, vec![older[0].clone(); 3]);
     assert_eq!(newer, vec![newer[0].clone(); 3]);
     assert_ne!(older, newer);
-    let future = ctl(&[
-        "--endpoints",
-        &endpoints,
-        "endpoint",
-        "hashkv",
-        "--rev",
-        "9",
-    ]);
-    assert!(
-        text(&future.stderr).contains("future revision"),
-        "{future:?}"
-    );
+    let future = ctl(&["--endpoints", &endpoints, "endpoint", "hashkv", "--rev", "9"]);
+    assert!(text(&future.stderr).contains("future revision"), "{future:?}");
     let healthy = retry(&endpoints, &["endpoint", "health"]);
     assert_eq!(healthy.matches("is healthy").count(), 3, "{healthy}");
 }
@@ -150,24 +123,14 @@ fn auto_compaction_removes_old_revisions() {
     }
     block_on(async {
         let mut kv = server.kv().await;
-        let first = RangeRequest {
-            key: "key".into(),
-            revision: 2,
-            ..RangeRequest::default()
-        };
+        let first = RangeRequest { key: "key".into(), revision: 2, ..RangeRequest::default() };
         while let Ok(response) = kv.range(first.clone()).await {
             assert_eq!(response.into_inner().kvs[0].value, "1");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let newest = RangeRequest {
-            revision: 0,
-            ..first
-        };
-        let latest = kv
-            .range(newest)
-            .await
-            .expect("latest revision should be readable")
-            .into_inner();
+        let newest = RangeRequest { revision: 0, ..first };
+        let latest =
+            kv.range(newest).await.expect("latest revision should be readable").into_inner();
         assert_eq!(latest.kvs[0].value, "3");
     });
     let done = retry(&server.client_url, &["defrag"]);
@@ -220,10 +183,7 @@ fn compaction_command_discards_history() {
     assert_eq!(text(&done.stdout), "compacted revision 3\n");
     for command in [&["get", "key", "--rev=2"][..], &["compact", "3"]] {
         let rejected = run(command);
-        assert!(
-            text(&rejected.stderr).contains("has been compacted"),
-            "{rejected:?}"
-        );
+        assert!(text(&rejected.stderr).contains("has been compacted"), "{rejected:?}");
     }
 }
 
@@ -235,13 +195,9 @@ fn compaction_does_not_change_revision_hashes() {
     }
     retry(&server.client_url, &["del", "key"]);
     let hash = |revision: &str| {
-        let output = retry(
-            &server.client_url,
-            &["endpoint", "hashkv", "--rev", revision],
-        );
+        let output = retry(&server.client_url, &["endpoint", "hashkv", "--rev", revision]);
         let hash = output.trim().split(", ").nth(1);
-        hash.unwrap_or_else(|| panic!("no hash: {output}"))
-            .to_owned()
+        hash.unwrap_or_else(|| panic!("no hash: {output}")).to_owned()
     };
     let before = ["3", "4", "5"].map(hash);
     retry(&server.client_url, &["compact", "3", "--physical"]);
@@ -257,11 +213,7 @@ fn alarm_can_be_disarmed_when_smaller_writes_fit() {
     assert!(text(&large.stderr).contains("space exceeded"), "{large:?}");
     for (command, alarms) in [("list", 1), ("disarm", 1), ("list", 0), ("disarm", 0)] {
         let output = text(&run(&["alarm", command]).stdout);
-        assert_eq!(
-            output.matches("alarm:NOSPACE").count(),
-            alarms,
-            "{command}: {output}"
-        );
+        assert_eq!(output.matches("alarm:NOSPACE").count(), alarms, "{command}: {output}");
     }
 }
 

@@ -7,10 +7,7 @@ use crate::common::{SHORT_ELECTION, Server, free_url};
 use crate::ctl::{ctl_at, rejected, retry, text};
 
 fn endpoints(servers: &[&Server]) -> String {
-    let urls: Vec<&str> = servers
-        .iter()
-        .map(|server| &server.client_url[..])
-        .collect();
+    let urls: Vec<&str> = servers.iter().map(|server| &server.client_url[..]).collect();
     urls.join(",")
 }
 
@@ -59,10 +56,7 @@ fn member_is_added_catches_up_and_is_removed() {
     assert!(added.contains(" added to cluster "), "{added}");
     assert!(added.contains("ETCD_NAME=\"four\""), "{added}");
     assert!(added.contains(&format!("four={peer}")), "{added}");
-    assert!(
-        added.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""),
-        "{added}"
-    );
+    assert!(added.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""), "{added}");
     let unstarted = row(&all, &peer).expect("member should be listed");
     assert_eq!(unstarted[1..3], ["unstarted", ""]);
     // `member list` shows the new member's name only after that member has started. Start it with
@@ -73,20 +67,14 @@ fn member_is_added_catches_up_and_is_removed() {
     assert_eq!(retry(&four.client_url, &["get", "key7"]), "key7\nx\n");
     let listed = row(&four.client_url, &peer).expect("member should be listed");
     assert_eq!(listed[1..5], ["started", "four", &peer, &four.client_url]);
-    assert_eq!(
-        members(&four.client_url),
-        members(&all),
-        "all members should agree"
-    );
+    assert_eq!(members(&four.client_url), members(&all), "all members should agree");
 
     // The new member keeps its identity after a restart, even if it is restarted with the flags of
     // an initial member.
     four.kill();
     four.set_flag("--initial-cluster-state", "new");
     four.restart();
-    until("the member to restart", || {
-        ctl_at(&four.client_url, &["get", "key7"]).status.success()
-    });
+    until("the member to restart", || ctl_at(&four.client_url, &["get", "key7"]).status.success());
 
     let removed = retry(&all, &["member", "remove", &listed[0]]);
     assert!(
@@ -95,8 +83,7 @@ fn member_is_added_catches_up_and_is_removed() {
     );
     assert_eq!(exit_code(&mut four), Some(0), "{}", four.logged());
     assert!(
-        four.logged()
-            .contains("was permanently removed from the cluster"),
+        four.logged().contains("was permanently removed from the cluster"),
         "{}",
         four.logged()
     );
@@ -108,10 +95,7 @@ fn member_is_added_catches_up_and_is_removed() {
     // the old member's ID.
     drop(four);
     retry(&all, &["member", "add", "again", "--peer-urls", &peer]);
-    assert_eq!(
-        row(&all, &peer).expect("member should be listed")[1],
-        "unstarted"
-    );
+    assert_eq!(row(&all, &peer).expect("member should be listed")[1], "unstarted");
     let readded = Server::joining("again", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(retry(&readded.client_url, &["get", "key7"]), "key7\nx\n");
@@ -154,9 +138,7 @@ fn returning_member_follows_leader_added_in_its_absence() {
     let cluster = servers[0].flag("--initial-cluster");
     let four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
-    let id = row(&all, &peer)
-        .expect("member should be listed")
-        .swap_remove(0);
+    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
     until("the new member to become leader", || {
         ctl_at(&all, &["move-leader", &id]);
         leader(&all).as_ref() == Some(&id)
@@ -172,9 +154,7 @@ fn initial_member_with_lost_disk_is_replaced_at_same_address() {
     let all = endpoints(&servers.iter().collect::<Vec<_>>());
     retry(&all, &["put", "key", "x"]);
     let peer = servers[2].flag("--listen-peer-urls");
-    let id = row(&all, &peer)
-        .expect("member should be listed")
-        .swap_remove(0);
+    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
     servers[2].kill();
     std::fs::remove_dir_all(servers[2].flag("--data-dir")).expect("path should exist");
     retry(&all, &["member", "remove", &id]);
@@ -191,14 +171,9 @@ fn promote_move_leader_and_update_peer_url() {
     let all = endpoints(&members.iter().collect::<Vec<_>>());
     retry(&all, &["put", "key", "x"]);
     let peer = free_url();
-    let added = retry(
-        &all,
-        &["member", "add", "four", "--learner", "--peer-urls", &peer],
-    );
+    let added = retry(&all, &["member", "add", "four", "--learner", "--peer-urls", &peer]);
     assert!(added.contains(" added as learner to cluster "), "{added}");
-    let id = row(&all, &peer)
-        .expect("member should be listed")
-        .swap_remove(0);
+    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
     let not_ready = "etcdserver: can only promote a learner member which is in sync with leader";
     let output = rejected(&all, &["member", "promote", &id], not_ready);
     assert_eq!(output.status.code(), Some(1));
@@ -206,20 +181,14 @@ fn promote_move_leader_and_update_peer_url() {
     let cluster = members[0].flag("--initial-cluster");
     let mut four = Server::joining("four", &peer, &cluster, &[]);
     let promoted = retry(&all, &["member", "promote", &id]);
-    assert!(
-        promoted.contains(&format!("Member {id:>16} promoted in cluster")),
-        "{promoted}"
-    );
+    assert!(promoted.contains(&format!("Member {id:>16} promoted in cluster")), "{promoted}");
     until("the new member to become a voter", || is_voter(&all, &peer));
 
     let servers = [&members[0], &members[1], &members[2], &four];
     let all = endpoints(&servers);
     let from = leader(&all).expect("cluster should have a leader");
     let moved = retry(&all, &["move-leader", &id]);
-    assert_eq!(
-        moved,
-        format!("Leadership transferred from {from} to {id}\n")
-    );
+    assert_eq!(moved, format!("Leadership transferred from {from} to {id}\n"));
     assert_eq!(leader(&four.client_url), Some(id.clone()));
     // The leader is now the fourth server, which is not among the endpoints.
     let others = endpoints(&members.iter().collect::<Vec<_>>());
@@ -230,22 +199,14 @@ fn promote_move_leader_and_update_peer_url() {
     retry(&all, &["timing", "set", "--election=1s"]);
     let new_peer = free_url();
     let updated = retry(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
-    assert!(
-        updated.contains(&format!("Member {id:>16} updated in cluster")),
-        "{updated}"
-    );
+    assert!(updated.contains(&format!("Member {id:>16} updated in cluster")), "{updated}");
     four.kill();
     four.set_flag("--listen-peer-urls", &new_peer);
     four.set_flag("--initial-advertise-peer-urls", &new_peer);
     four.set_flag("--initial-cluster", &format!("{cluster},four={new_peer}"));
     four.restart();
-    until("the member to restart", || {
-        ctl_at(&four.client_url, &["get", "key"]).status.success()
-    });
-    assert_eq!(
-        row(&all, &new_peer).expect("member should be listed")[0],
-        id
-    );
+    until("the member to restart", || ctl_at(&four.client_url, &["get", "key"]).status.success());
+    assert_eq!(row(&all, &new_peer).expect("member should be listed")[0], id);
 }
 
 #[test]
@@ -259,16 +220,11 @@ fn priority_moves_leadership() {
     retry(&all, &["member", "set-priority", &id, "7"]);
     until("the transfer", || leader(&all).as_ref() == Some(&id));
     until("the metric", || {
-        let mut responses = servers
-            .iter()
-            .map(|server| crate::common::http(server.address(), "/metrics"));
+        let mut responses =
+            servers.iter().map(|server| crate::common::http(server.address(), "/metrics"));
         responses.any(|response| response.contains("\nlittle_raft_priority 7\n"))
     });
-    rejected(
-        &all,
-        &["member", "set-priority", "77", "1"],
-        "member not found",
-    );
+    rejected(&all, &["member", "set-priority", "77", "1"], "member not found");
 }
 
 #[test]
@@ -276,21 +232,8 @@ fn timing_change_applies_to_all_members() {
     let servers = Server::three_with_elections(&[]);
     let all = endpoints(&servers.iter().collect::<Vec<_>>());
     let first = retry(&all, &["timing", "get"]);
-    assert!(
-        first.starts_with("heartbeat 50ms, election 1s (from this replica's flags"),
-        "{first}"
-    );
-    let set = retry(
-        &all,
-        &[
-            "timing",
-            "set",
-            "--heartbeat",
-            "60ms",
-            "--election",
-            "900ms",
-        ],
-    );
+    assert!(first.starts_with("heartbeat 50ms, election 1s (from this replica's flags"), "{first}");
+    let set = retry(&all, &["timing", "set", "--heartbeat", "60ms", "--election", "900ms"]);
     assert_eq!(set, "heartbeat 60ms, election 900ms (all replicas)\n");
     let one = retry(&all, &["timing", "set", "--election=1s"]);
     assert_eq!(one, "heartbeat 60ms, election 1s (all replicas)\n");
@@ -306,9 +249,7 @@ fn invalid_arguments_are_reported() {
     let server = Server::single_with(&["--election-timeout=400"]);
     let all = endpoints(&[&server]);
     retry(&all, &["put", "key", "x"]);
-    until("the member to publish its URL", || {
-        members(&all)[0][4].starts_with("http")
-    });
+    until("the member to publish its URL", || members(&all)[0][4].starts_with("http"));
     let own = members(&all)[0][0].clone();
     let peer = server.flag("--listen-peer-urls");
     let before = (members(&all), retry(&all, &["timing", "get"]));
@@ -318,31 +259,19 @@ fn invalid_arguments_are_reported() {
             1,
             "etcdserver: member not found: 77; run `member list` to see the IDs",
         ),
-        (
-            &["member", "promote", "77"],
-            1,
-            "etcdserver: member not found",
-        ),
+        (&["member", "promote", "77"], 1, "etcdserver: member not found"),
         (
             &["member", "update", "77", "--peer-urls=http://h:1"],
             1,
             "etcdserver: member not found: 77 http://h:1; run `member list` to see the IDs",
         ),
-        (
-            &["member", "promote", &own],
-            1,
-            "etcdserver: can only promote a learner member",
-        ),
+        (&["member", "promote", &own], 1, "etcdserver: can only promote a learner member"),
         (
             &["member", "remove", &own],
             1,
             "etcdserver: re-configuration failed due to not enough started members",
         ),
-        (
-            &["member", "add", "x", "--peer-urls", &peer],
-            1,
-            "etcdserver: Peer URLs already exists",
-        ),
+        (&["member", "add", "x", "--peer-urls", &peer], 1, "etcdserver: Peer URLs already exists"),
         (
             &["member", "add", "x", "--peer-urls=nonsense"],
             1,
@@ -384,21 +313,9 @@ fn invalid_arguments_are_reported() {
         ),
         (&["move-leader", "x"], 2, "bad member ID arg \"x\""),
         (&["timing", "set"], 2, "--heartbeat"),
-        (
-            &["timing", "set", "--heartbeat=fast"],
-            2,
-            "expected a duration such as 500ms, 5s or 1m",
-        ),
-        (
-            &["timing", "set", "--heartbeat=0s"],
-            2,
-            "must be greater than zero",
-        ),
-        (
-            &["timing", "set", "--heartbeat=50"],
-            2,
-            "missing unit (for example, 50ms)",
-        ),
+        (&["timing", "set", "--heartbeat=fast"], 2, "expected a duration such as 500ms, 5s or 1m"),
+        (&["timing", "set", "--heartbeat=0s"], 2, "must be greater than zero"),
+        (&["timing", "set", "--heartbeat=50"], 2, "missing unit (for example, 50ms)"),
         (
             &["timing", "set", "--heartbeat=100ms"],
             1,
@@ -421,11 +338,7 @@ fn invalid_arguments_are_reported() {
         let stderr = text(&rejected.stderr);
         assert!(stderr.contains(message), "{args:?}: {stderr}");
         assert_eq!(rejected.status.code(), Some(*code), "{args:?}: {stderr}");
-        assert_eq!(
-            (members(&all), retry(&all, &["timing", "get"])),
-            before,
-            "{args:?}"
-        );
+        assert_eq!((members(&all), retry(&all, &["timing", "get"])), before, "{args:?}");
     }
 }
 
@@ -455,12 +368,7 @@ fn removal_that_would_lose_quorum_is_rejected() {
 
     // A server can remove itself and still respond to the request.
     retry(&servers[1].client_url, &["member", "remove", &needed]);
-    assert_eq!(
-        exit_code(&mut servers[1]),
-        Some(0),
-        "{}",
-        servers[1].logged()
-    );
+    assert_eq!(exit_code(&mut servers[1]), Some(0), "{}", servers[1].logged());
     assert_eq!(members(&servers[0].client_url).len(), 1);
 }
 
@@ -478,23 +386,14 @@ fn joining_member_logs_what_it_waits_for() {
     });
     assert!(!joiner.is_ready());
     assert_eq!(members(&server.client_url).len(), 1);
-    retry(
-        &server.client_url,
-        &["member", "add", "two", "--peer-urls", &peer],
-    );
-    until("the new member to become a voter", || {
-        is_voter(&server.client_url, &peer)
-    });
+    retry(&server.client_url, &["member", "add", "two", "--peer-urls", &peer]);
+    until("the new member to become a voter", || is_voter(&server.client_url, &peer));
     assert_eq!(retry(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     // The only other member in this server's `--initial-cluster` does not exist.
     let unreachable = format!("nobody={}", free_url());
     let mut joiner = Server::joining("lost", &free_url(), &unreachable, &[]);
-    until("the log message", || {
-        joiner
-            .logged()
-            .contains("no member has replied at 127.0.0.1:")
-    });
+    until("the log message", || joiner.logged().contains("no member has replied at 127.0.0.1:"));
     assert_eq!(joiner.stop().code(), Some(0));
 }
 
@@ -506,9 +405,7 @@ fn member_joins_through_one_peer_and_changes_address() {
     retry(&server.client_url, &["put", "key", "x"]);
     let peer = free_url();
     let mut joiner = Server::joining_at("two", &peer, &server.flag("--listen-peer-urls"));
-    until("the new member to become a voter", || {
-        is_voter(&server.client_url, &peer)
-    });
+    until("the new member to become a voter", || is_voter(&server.client_url, &peer));
     assert_eq!(retry(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     joiner.kill();
@@ -517,14 +414,9 @@ fn member_joins_through_one_peer_and_changes_address() {
     joiner.set_flag("--advertise-peer-url", &actual);
     joiner.restart();
     retry(&joiner.client_url, &["put", "key", "y"]);
-    until("the warning", || {
-        joiner.logged().contains("change the member's address")
-    });
+    until("the warning", || joiner.logged().contains("change the member's address"));
     let id = &row(&server.client_url, &peer).expect("old address should be listed")[0];
-    retry(
-        &server.client_url,
-        &["member", "update", id, "--peer-urls", &actual],
-    );
+    retry(&server.client_url, &["member", "update", id, "--peer-urls", &actual]);
     assert!(is_voter(&joiner.client_url, &actual));
 }
 

@@ -43,13 +43,9 @@ fn scrape(server: &Server) -> String {
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
     timeout.expect("timeout should be set");
     let request = "GET /metrics HTTP/1.0\r\nHost: test\r\n\r\n";
-    stream
-        .write_all(request.as_bytes())
-        .expect("request should be sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut metrics = String::new();
-    stream
-        .read_to_string(&mut metrics)
-        .expect("server should respond");
+    stream.read_to_string(&mut metrics).expect("server should respond");
     metrics
 }
 
@@ -63,9 +59,7 @@ fn value(metrics: &str, series: &str) -> Option<f64> {
 /// Raft's own gRPC services.
 fn shape(metrics: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
     let kind = format!("# TYPE {name} ");
-    let kind = metrics
-        .lines()
-        .find_map(|line| line.strip_prefix(&kind[..]));
+    let kind = metrics.lines().find_map(|line| line.strip_prefix(&kind[..]));
     let names = ["", "_bucket", "_sum", "_count"].map(|end| format!("{name}{end}"));
     let series = metrics.lines().filter_map(|line| line.rsplit_once(' '));
     let series = series.filter_map(|(series, _)| {
@@ -77,10 +71,7 @@ fn shape(metrics: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
     });
     let is_etcd_series =
         |series: &String| !series.contains("grpc_service=") || series.contains("\"etcdserverpb.");
-    (
-        kind.map(Into::into),
-        series.filter(is_etcd_series).collect(),
-    )
+    (kind.map(Into::into), series.filter(is_etcd_series).collect())
 }
 
 /// Waits until the server serves reads.
@@ -137,11 +128,7 @@ fn write_and_its_fsync_are_counted_and_timed() {
     let after = eventually(|| {
         let metrics = http(address, "/metrics");
         let counts = ["OK", "InvalidArgument"].map(|code| value(&metrics, &calls(code)));
-        if counts == [Some(1.0); 2] {
-            Ok(metrics)
-        } else {
-            Err(format!("{counts:?}"))
-        }
+        if counts == [Some(1.0); 2] { Ok(metrics) } else { Err(format!("{counts:?}")) }
     });
     for series in [
         "etcd_disk_wal_fsync_duration_seconds_count",
@@ -158,11 +145,7 @@ fn write_and_its_fsync_are_counted_and_timed() {
         #[cfg(target_os = "linux")]
         ("process_resident_memory_bytes", 1e6),
     ] {
-        assert!(
-            value(&after, name) >= Some(min),
-            "{name}: {:?}",
-            value(&after, name)
-        );
+        assert!(value(&after, name) >= Some(min), "{name}: {:?}", value(&after, name));
     }
     assert!(http(address, "/health").contains(r#"{"health":"true""#));
     assert!(
@@ -183,9 +166,7 @@ fn leader_times_round_trips() {
         line.starts_with("etcd_network_peer_round_trip_time_seconds_count") && !line.ends_with(" 0")
     };
     until("a round trip in the metrics", || {
-        servers
-            .iter()
-            .any(|server| scrape(server).lines().any(is_counted))
+        servers.iter().any(|server| scrape(server).lines().any(is_counted))
     });
 }
 

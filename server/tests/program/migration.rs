@@ -61,14 +61,10 @@ fn systemd_is_notified_of_startup_readiness_and_shutdown() {
     let dir = temp_dir();
     let path = dir.path().join("notify");
     let manager = UnixDatagram::bind(&path).expect("socket should be bound");
-    manager
-        .set_read_timeout(Some(TEST_TIMEOUT))
-        .expect("timeout should be set");
+    manager.set_read_timeout(Some(TEST_TIMEOUT)).expect("timeout should be set");
     let next = || {
         let mut message = [0; 100];
-        let length = manager
-            .recv(&mut message)
-            .expect("notification should arrive in time");
+        let length = manager.recv(&mut message).expect("notification should arrive in time");
         ctl::text(&message[..length]).trim().to_owned()
     };
     let extension = "EXTEND_TIMEOUT_USEC=60000000";
@@ -89,23 +85,13 @@ fn systemd_is_notified_of_startup_readiness_and_shutdown() {
 #[test]
 fn max_txn_ops_is_enforced() {
     let server = Server::single_with(&["--max-txn-ops=200"]);
-    let puts = |count| TxnRequest {
-        success: (0..count).map(put).collect(),
-        ..TxnRequest::default()
-    };
+    let puts =
+        |count| TxnRequest { success: (0..count).map(put).collect(), ..TxnRequest::default() };
     block_on(async {
         let mut kv = server.kv().await;
-        kv.txn(puts(200))
-            .await
-            .expect("transaction at the limit should succeed");
-        let rejected = kv
-            .txn(puts(201))
-            .await
-            .expect_err("transaction over the limit should fail");
-        assert_eq!(
-            rejected.message(),
-            "etcdserver: too many operations in txn request"
-        );
+        kv.txn(puts(200)).await.expect("transaction at the limit should succeed");
+        let rejected = kv.txn(puts(201)).await.expect_err("transaction over the limit should fail");
+        assert_eq!(rejected.message(), "etcdserver: too many operations in txn request");
     });
 }
 
@@ -114,9 +100,7 @@ fn put(number: usize) -> RequestOp {
         key: format!("key{number}").into(),
         ..PutRequest::default()
     });
-    RequestOp {
-        request: Some(request),
-    }
+    RequestOp { request: Some(request) }
 }
 
 #[test]
@@ -154,10 +138,7 @@ fn file_system_without_locks_is_reported() {
     let logged = ctl::text(&rejected.stderr);
     assert_eq!(rejected.status.code(), Some(1), "{logged}");
     let reason = "the file system lacks a required feature, such as file locks";
-    assert!(
-        logged.contains(&data) && logged.contains(reason),
-        "{logged}"
-    );
+    assert!(logged.contains(&data) && logged.contains(reason), "{logged}");
 }
 
 #[test]
@@ -167,9 +148,7 @@ fn exposed_peer_port_logs_a_warning() {
     let warning = "can impersonate a member and destroy data";
     assert!(!server.logged().contains(warning));
     server.kill();
-    let wildcard = server
-        .flag("--listen-peer-urls")
-        .replace("127.0.0.1", "0.0.0.0");
+    let wildcard = server.flag("--listen-peer-urls").replace("127.0.0.1", "0.0.0.0");
     server.set_flag("--listen-peer-urls", &wildcard);
     server.restart();
     retry(&server.client_url, &["put", "key", "x"]);
@@ -187,10 +166,7 @@ fn every_etcd_flag_is_accepted() {
     let flags: BTreeSet<&str> = flags.filter_map(|flag| flag.split(' ').next()).collect();
     assert!(flags.contains("data-dir"), "{help}");
     let serve = ServeArgs::augment_args(clap::Command::new("serve"));
-    let known: BTreeSet<&str> = serve
-        .get_arguments()
-        .filter_map(clap::Arg::get_long)
-        .collect();
+    let known: BTreeSet<&str> = serve.get_arguments().filter_map(clap::Arg::get_long).collect();
     // `--version` is not a server setting.
     let known = &known | &BTreeSet::from(["version"]);
     assert_eq!(&flags - &known, BTreeSet::new());

@@ -79,11 +79,7 @@ struct MethodCall {
 }
 
 fn call(service: &'static str, method: &'static str, request: impl Message) -> MethodCall {
-    MethodCall {
-        service,
-        method,
-        request: request.encode_to_vec().into(),
-    }
+    MethodCall { service, method, request: request.encode_to_vec().into() }
 }
 
 impl MethodCall {
@@ -95,20 +91,13 @@ impl MethodCall {
 
     /// Calls the method and returns the reason if it is rejected.
     async fn rejection(&self, channel: &Channel, token: Option<&str>) -> Result<(), String> {
-        match (
-            self.name().as_str(),
-            self.first_response(channel, token).await,
-        ) {
+        match (self.name().as_str(), self.first_response(channel, token).await) {
             // etcd closes this stream without giving a reason.
             ("Election.Observe", Err(_) | Ok(None)) => Err("no response".into()),
             ("Watch.Watch", Ok(Some(response))) => {
                 let created = WatchResponse::decode(response).expect("response should decode");
                 let reason = created.cancel_reason.rsplit(" desc = ").next();
-                if created.canceled {
-                    Err(reason.unwrap_or_default().into())
-                } else {
-                    Ok(())
-                }
+                if created.canceled { Err(reason.unwrap_or_default().into()) } else { Ok(()) }
             }
             // Compare only the error message, because etcd reports a rejected watch in a response
             // on the stream, and does not set status codes for lock and election errors.
@@ -130,11 +119,7 @@ impl MethodCall {
         let rest = pending().take(if continues { usize::MAX } else { 0 });
         let mut request = Request::new(iter([self.request.clone()]).chain(rest));
         if let Some(token) = token {
-            let key = if token.starts_with("Bearer ") {
-                "authorization"
-            } else {
-                "token"
-            };
+            let key = if token.starts_with("Bearer ") { "authorization" } else { "token" };
             let token = token.parse().expect("value should be valid metadata");
             request.metadata_mut().insert(key, token);
         }
@@ -148,36 +133,21 @@ impl MethodCall {
 }
 
 fn range(key: &'static str) -> RangeRequest {
-    RangeRequest {
-        key: key.into(),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: key.into(), ..RangeRequest::default() }
 }
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
-    PutRequest {
-        key: key.into(),
-        lease,
-        ..PutRequest::default()
-    }
+    PutRequest { key: key.into(), lease, ..PutRequest::default() }
 }
 
 fn watch(key: &'static str) -> WatchRequest {
-    let create = WatchCreateRequest {
-        key: key.into(),
-        ..WatchCreateRequest::default()
-    };
-    WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    }
+    let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
+    WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
 fn txn(op: Op) -> TxnRequest {
     let request = Some(op);
-    TxnRequest {
-        success: vec![RequestOp { request }],
-        ..TxnRequest::default()
-    }
+    TxnRequest { success: vec![RequestOp { request }], ..TxnRequest::default() }
 }
 
 fn alarm(action: AlarmAction) -> AlarmRequest {
@@ -189,10 +159,7 @@ fn alarm(action: AlarmAction) -> AlarmRequest {
 }
 
 fn login(name: &str) -> AuthenticateRequest {
-    AuthenticateRequest {
-        name: name.into(),
-        password: "secret".into(),
-    }
+    AuthenticateRequest { name: name.into(), password: "secret".into() }
 }
 
 fn user_add(name: &str) -> AuthUserAddRequest {
@@ -204,19 +171,13 @@ fn user_add(name: &str) -> AuthUserAddRequest {
 }
 
 fn permission(key: &'static str) -> Permission {
-    Permission {
-        perm_type: Type::Readwrite.into(),
-        key: key.into(),
-        range_end: Bytes::new(),
-    }
+    Permission { perm_type: Type::Readwrite.into(), key: key.into(), range_end: Bytes::new() }
 }
 
 fn kv() -> Vec<MethodCall> {
     const KV: &str = "etcdserverpb.KV";
-    let delete = |key: &'static str| DeleteRangeRequest {
-        key: key.into(),
-        ..DeleteRangeRequest::default()
-    };
+    let delete =
+        |key: &'static str| DeleteRangeRequest { key: key.into(), ..DeleteRangeRequest::default() };
     vec![
         call(KV, "Range", range(ANN_KEY)),
         call(KV, "Range", range(ROOT_KEY)),
@@ -254,37 +215,16 @@ fn leases() -> Vec<MethodCall> {
 
 fn locks_and_elections() -> Vec<MethodCall> {
     const ELECTION: &str = "v3electionpb.Election";
-    let leader = Some(LeaderKey {
-        name: ROOT_KEY.into(),
-        key: ROOT_KEY.into(),
-        rev: 1,
-        lease: ANN_LEASE,
-    });
-    let campaign = CampaignRequest {
-        name: "election".into(),
-        lease: ANN_LEASE,
-        value: "value".into(),
-    };
-    let lock = LockRequest {
-        name: "lock".into(),
-        lease: ANN_LEASE,
-    };
-    let name = || LeaderRequest {
-        name: "election".into(),
-    };
-    let proclaim = ProclaimRequest {
-        leader: leader.clone(),
-        value: "value".into(),
-    };
+    let leader =
+        Some(LeaderKey { name: ROOT_KEY.into(), key: ROOT_KEY.into(), rev: 1, lease: ANN_LEASE });
+    let campaign =
+        CampaignRequest { name: "election".into(), lease: ANN_LEASE, value: "value".into() };
+    let lock = LockRequest { name: "lock".into(), lease: ANN_LEASE };
+    let name = || LeaderRequest { name: "election".into() };
+    let proclaim = ProclaimRequest { leader: leader.clone(), value: "value".into() };
     vec![
         call("v3lockpb.Lock", "Lock", lock),
-        call(
-            "v3lockpb.Lock",
-            "Unlock",
-            UnlockRequest {
-                key: ROOT_KEY.into(),
-            },
-        ),
+        call("v3lockpb.Lock", "Unlock", UnlockRequest { key: ROOT_KEY.into() }),
         call(ELECTION, "Campaign", campaign),
         call(ELECTION, "Leader", name()),
         call(ELECTION, "Observe", name()),
@@ -301,10 +241,7 @@ fn auth() -> Vec<MethodCall> {
     let name = none();
     let user = none();
     let role = none();
-    let grant = AuthRoleGrantPermissionRequest {
-        name: none(),
-        perm: Some(permission(ANN_KEY)),
-    };
+    let grant = AuthRoleGrantPermissionRequest { name: none(), perm: Some(permission(ANN_KEY)) };
     let revoke = AuthRoleRevokePermissionRequest {
         role: none(),
         ..AuthRoleRevokePermissionRequest::default()
@@ -325,27 +262,10 @@ fn auth() -> Vec<MethodCall> {
         call(AUTH, "UserGet", get_user("root")),
         call(AUTH, "UserList", AuthUserListRequest {}),
         call(AUTH, "UserChangePassword", password),
-        call(
-            AUTH,
-            "UserGrantRole",
-            AuthUserGrantRoleRequest {
-                user: none(),
-                role: none(),
-            },
-        ),
-        call(
-            AUTH,
-            "UserRevokeRole",
-            AuthUserRevokeRoleRequest { name: none(), role },
-        ),
+        call(AUTH, "UserGrantRole", AuthUserGrantRoleRequest { user: none(), role: none() }),
+        call(AUTH, "UserRevokeRole", AuthUserRevokeRoleRequest { name: none(), role }),
         call(AUTH, "UserDelete", AuthUserDeleteRequest { name }),
-        call(
-            AUTH,
-            "RoleAdd",
-            AuthRoleAddRequest {
-                name: "one key".into(),
-            },
-        ),
+        call(AUTH, "RoleAdd", AuthRoleAddRequest { name: "one key".into() }),
         call(AUTH, "RoleGet", get_role("one key")),
         call(AUTH, "RoleGet", get_role("root")),
         call(AUTH, "RoleList", AuthRoleListRequest {}),
@@ -360,26 +280,12 @@ fn cluster_and_maintenance() -> Vec<MethodCall> {
     const MAINTENANCE: &str = "etcdserverpb.Maintenance";
     let urls = || vec!["http://127.0.0.1:1".to_owned()];
     // Add a learner, so that the quorum does not depend on a member that never starts.
-    let add = MemberAddRequest {
-        peer_ur_ls: urls(),
-        is_learner: true,
-    };
-    let update = MemberUpdateRequest {
-        id: 1,
-        peer_ur_ls: urls(),
-    };
+    let add = MemberAddRequest { peer_ur_ls: urls(), is_learner: true };
+    let update = MemberUpdateRequest { id: 1, peer_ur_ls: urls() };
     let list = MemberListRequest { linearizable: true };
     vec![
-        call(
-            "grpc.health.v1.Health",
-            "Check",
-            HealthCheckRequest::default(),
-        ),
-        call(
-            "grpc.health.v1.Health",
-            "Watch",
-            HealthCheckRequest::default(),
-        ),
+        call("grpc.health.v1.Health", "Check", HealthCheckRequest::default()),
+        call("grpc.health.v1.Health", "Watch", HealthCheckRequest::default()),
         call(CLUSTER, "MemberList", list),
         call(CLUSTER, "MemberUpdate", update),
         call(CLUSTER, "MemberPromote", MemberPromoteRequest { id: 1 }),
@@ -391,11 +297,7 @@ fn cluster_and_maintenance() -> Vec<MethodCall> {
         call(MAINTENANCE, "Hash", HashRequest {}),
         call(MAINTENANCE, "HashKV", HashKvRequest::default()),
         call(MAINTENANCE, "Snapshot", SnapshotRequest {}),
-        call(
-            MAINTENANCE,
-            "MoveLeader",
-            MoveLeaderRequest { target_id: 1 },
-        ),
+        call(MAINTENANCE, "MoveLeader", MoveLeaderRequest { target_id: 1 }),
         call(MAINTENANCE, "Downgrade", DowngradeRequest::default()),
         call(CLUSTER, "MemberAdd", add),
     ]
@@ -417,24 +319,18 @@ async fn prepare(channel: &Channel) -> Result<(), Status> {
     let mut kv = KvClient::new(channel.clone());
     let mut lease = LeaseClient::new(channel.clone());
     for id in [ANN_LEASE, ROOT_LEASE, 3] {
-        lease
-            .lease_grant(LeaseGrantRequest { ttl: 600, id })
-            .await?;
+        lease.lease_grant(LeaseGrantRequest { ttl: 600, id }).await?;
     }
     kv.put(put(ANN_KEY, ANN_LEASE)).await?;
     kv.put(put(ROOT_KEY, ROOT_LEASE)).await?;
     let role = || "one key".to_owned();
     auth.role_add(AuthRoleAddRequest { name: role() }).await?;
-    let grant = AuthRoleGrantPermissionRequest {
-        name: role(),
-        perm: Some(permission(ANN_KEY)),
-    };
+    let grant = AuthRoleGrantPermissionRequest { name: role(), perm: Some(permission(ANN_KEY)) };
     auth.role_grant_permission(grant).await?;
     for (name, role) in [("root", "root".to_owned()), ("ann", role())] {
         auth.user_add(user_add(name)).await?;
         let user = name.to_owned();
-        auth.user_grant_role(AuthUserGrantRoleRequest { user, role })
-            .await?;
+        auth.user_grant_role(AuthUserGrantRoleRequest { user, role }).await?;
     }
     auth.auth_enable(AuthEnableRequest {}).await?;
     Ok(())
@@ -443,10 +339,7 @@ async fn prepare(channel: &Channel) -> Result<(), Status> {
 async fn token(channel: &Channel, name: &str) -> String {
     let mut auth = AuthClient::new(channel.clone());
     let response = auth.authenticate(login(name)).await;
-    response
-        .expect("authentication should succeed")
-        .into_inner()
-        .token
+    response.expect("authentication should succeed").into_inner().token
 }
 
 #[test]
@@ -459,11 +352,7 @@ fn rejected_requests_match_etcd() {
         let root = format!("Bearer {root}");
         let mut transcript = Vec::new();
         for call in calls() {
-            for (name, token) in [
-                ("nobody", None),
-                ("ann", Some(&*ann)),
-                ("root", Some(&*root)),
-            ] {
+            for (name, token) in [("nobody", None), ("ann", Some(&*ann)), ("root", Some(&*root))] {
                 let rejection = call.rejection(&channel, token).await;
                 transcript.push(format!("{} by {name}: {rejection:?}", call.name()));
             }

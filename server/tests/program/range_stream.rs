@@ -13,11 +13,7 @@ use crate::common::timeouts::block_on;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 fn all() -> RangeRequest {
-    RangeRequest {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..RangeRequest::default() }
 }
 
 #[test]
@@ -33,11 +29,7 @@ fn only_last_chunk_has_a_header() {
             };
             kv.put(put).await.expect("write should succeed");
         }
-        let expected = kv
-            .range(all())
-            .await
-            .expect("read should succeed")
-            .into_inner();
+        let expected = kv.range(all()).await.expect("read should succeed").into_inner();
         let stream = kv.range_stream(all()).await.expect("stream should start");
         let mut stream = stream.into_inner();
         let mut kvs = Vec::new();
@@ -59,21 +51,11 @@ fn sort_target_without_order_sorts_ascending() {
     block_on(async {
         let mut kv = server.kv().await;
         for (key, value) in [("a", "3"), ("b", "1"), ("c", "2")] {
-            let put = PutRequest {
-                key: key.into(),
-                value: value.into(),
-                ..PutRequest::default()
-            };
+            let put = PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() };
             kv.put(put).await.expect("write should succeed");
         }
-        let by_value = RangeRequest {
-            sort_target: SortTarget::Value.into(),
-            ..all()
-        };
-        let stream = kv
-            .range_stream(by_value)
-            .await
-            .expect("stream should start");
+        let by_value = RangeRequest { sort_target: SortTarget::Value.into(), ..all() };
+        let stream = kv.range_stream(by_value).await.expect("stream should start");
         let mut stream = stream.into_inner();
         let chunk = stream.message().await.expect("stream should continue");
         let chunk = chunk.and_then(|chunk| chunk.range_response);
@@ -81,32 +63,17 @@ fn sort_target_without_order_sorts_ascending() {
         let keys: Vec<_> = chunk.kvs.iter().map(|kv| &kv.key[..]).collect();
         assert_eq!(keys, [b"b", b"c", b"a"]);
         assert_eq!((chunk.count, chunk.header.is_some()), (3, true));
-        assert_eq!(
-            stream.message().await.expect("stream should end cleanly"),
-            None
-        );
+        assert_eq!(stream.message().await.expect("stream should end cleanly"), None);
     });
 }
 
 #[test]
 fn custom_orders_and_filters_are_rejected_like_etcd() {
     let server = Server::single();
-    let order = (
-        Code::Unimplemented,
-        "RangeStream does not support custom sort orders",
-    );
-    let filter = (
-        Code::Unimplemented,
-        "RangeStream does not support revision filters",
-    );
+    let order = (Code::Unimplemented, "RangeStream does not support custom sort orders");
+    let filter = (Code::Unimplemented, "RangeStream does not support revision filters");
     let cases = [
-        (
-            RangeRequest {
-                sort_order: SortOrder::Descend.into(),
-                ..all()
-            },
-            order,
-        ),
+        (RangeRequest { sort_order: SortOrder::Descend.into(), ..all() }, order),
         (
             RangeRequest {
                 sort_order: SortOrder::Ascend.into(),
@@ -115,51 +82,22 @@ fn custom_orders_and_filters_are_rejected_like_etcd() {
             },
             order,
         ),
+        (RangeRequest { max_mod_revision: 7, ..all() }, filter),
+        (RangeRequest { min_create_revision: 7, ..all() }, filter),
+        (RangeRequest::default(), (Code::InvalidArgument, "etcdserver: key is not provided")),
         (
-            RangeRequest {
-                max_mod_revision: 7,
-                ..all()
-            },
-            filter,
-        ),
-        (
-            RangeRequest {
-                min_create_revision: 7,
-                ..all()
-            },
-            filter,
-        ),
-        (
-            RangeRequest::default(),
-            (Code::InvalidArgument, "etcdserver: key is not provided"),
-        ),
-        (
-            RangeRequest {
-                revision: 99,
-                ..all()
-            },
-            (
-                Code::OutOfRange,
-                "etcdserver: mvcc: required revision is a future revision",
-            ),
+            RangeRequest { revision: 99, ..all() },
+            (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
         ),
     ];
     block_on(async {
         let mut kv = server.kv().await;
         for (request, (code, text)) in cases {
-            let rejected = kv
-                .range_stream(request)
-                .await
-                .expect_err("request should be rejected");
+            let rejected = kv.range_stream(request).await.expect_err("request should be rejected");
             assert_eq!((rejected.code(), rejected.message()), (code, text));
         }
-        let in_order = RangeRequest {
-            sort_order: SortOrder::Ascend.into(),
-            ..all()
-        };
-        kv.range_stream(in_order)
-            .await
-            .expect("default order should be accepted");
+        let in_order = RangeRequest { sort_order: SortOrder::Ascend.into(), ..all() };
+        kv.range_stream(in_order).await.expect("default order should be accepted");
     });
 }
 
@@ -189,11 +127,7 @@ fn unread_streams_use_little_memory_and_block_nothing() {
         }
         kv.range(all()).await.expect("read should not be blocked");
         let more = server.memory().saturating_sub(before);
-        println!(
-            "{} streams: {} MiB of additional memory",
-            unread.len(),
-            more >> 20
-        );
+        println!("{} streams: {} MiB of additional memory", unread.len(), more >> 20);
         assert!(more < 300 << 20, "{} MiB of additional memory", more >> 20);
     });
 }

@@ -12,11 +12,7 @@ use crate::ctl::{after, ctl, members, retry, revision, text};
 
 fn recover(dir: &str, flags: &[&str]) -> (Option<i32>, String, String) {
     let output = ctl(&[&["recover", "--data-dir", dir], flags].concat());
-    (
-        output.status.code(),
-        text(&output.stdout),
-        text(&output.stderr),
-    )
+    (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
 const CONFIRM: &[&str] = &["--accept-data-loss"];
@@ -39,10 +35,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn cluster_recovers_from_its_last_member() {
     let mut servers = Server::three_with_elections(&[]);
-    let urls: Vec<String> = servers
-        .iter()
-        .map(|server| server.client_url.clone())
-        .collect();
+    let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
     let first = urls[0].clone();
     for n in 0..30 {
@@ -69,10 +62,7 @@ fn cluster_recovers_from_its_last_member() {
     assert_eq!(contents(Path::new(&dir)), before);
     assert_eq!((code, error), (Some(0), String::new()));
     let old = after(&report, ", of cluster ").to_owned();
-    let id = after(&report, "replica ")
-        .split(' ')
-        .next()
-        .expect("output should contain an ID");
+    let id = after(&report, "replica ").split(' ').next().expect("output should contain an ID");
     let position = after(&report, "ends at ")
         .split([';', ','])
         .next()
@@ -98,11 +88,7 @@ fn cluster_recovers_from_its_last_member() {
     let (code, done, error) = recover(&dir, CONFIRM);
     assert_eq!((code, error), (Some(0), String::new()), "{done}");
     let new = after(&done, " is the only member of cluster ");
-    let new = new
-        .split(' ')
-        .next()
-        .expect("output should contain an ID")
-        .to_owned();
+    let new = new.split(' ').next().expect("output should contain an ID").to_owned();
     assert_ne!(new, old);
     for line in [
         format!(
@@ -128,34 +114,17 @@ fn cluster_recovers_from_its_last_member() {
     // The recovered cluster skips ahead to a much higher revision, so that an old revision never
     // refers to different data.
     assert!(revision(&first) >= last_revision + 1_000_000_000);
-    for old in [
-        2,
-        last_revision,
-        last_revision + 1,
-        last_revision + 999_999_999,
-    ] {
-        let output = ctl(&[
-            "--endpoints",
-            &first,
-            "get",
-            "key0",
-            &format!("--rev={old}"),
-        ]);
+    for old in [2, last_revision, last_revision + 1, last_revision + 999_999_999] {
+        let output = ctl(&["--endpoints", &first, "get", "key0", &format!("--rev={old}")]);
         let error = text(&output.stderr);
-        assert!(
-            error.contains("required revision has been compacted"),
-            "{error}"
-        );
+        assert!(error.contains("required revision has been compacted"), "{error}");
     }
     retry(&first, &["put", "alone", "yes"]);
     let rows = members(&first);
     assert_eq!(rows.len(), 1, "{rows:?}");
     assert!(rows[0].starts_with(&format!("{id}, started, m0, {peer}, ")));
     let logged = servers[0].logged();
-    assert!(
-        logged.contains("the --initial-* flags are ignored"),
-        "{logged}"
-    );
+    assert!(logged.contains("the --initial-* flags are ignored"), "{logged}");
 
     // The two lost servers restart and form a majority of the old cluster. The old cluster and the
     // recovered cluster then operate independently.
@@ -166,9 +135,8 @@ fn cluster_recovers_from_its_last_member() {
     until("the old members to be rejected", || {
         let logged = servers[0].logged();
         logged.contains("cannot use replica")
-            && logged.contains(&format!(
-                "it belongs to cluster {old:0>16}, this replica to {new:0>16}"
-            ))
+            && logged
+                .contains(&format!("it belongs to cluster {old:0>16}, this replica to {new:0>16}"))
     });
     assert_eq!(retry(&first, &["get", "other"]), "");
     assert_eq!(retry(&others, &["get", "alone"]), "");
@@ -194,10 +162,7 @@ fn cluster_recovers_from_its_last_member() {
     fs::remove_dir_all(servers[1].flag("--data-dir")).expect("path should exist");
     retry(&first, &["member", "add", "m1", "--peer-urls", &second]);
     servers[1].set_flag("--initial-cluster-state", "existing");
-    servers[1].set_flag(
-        "--initial-cluster",
-        &format!("m0={peer},four={url},m1={second}"),
-    );
+    servers[1].set_flag("--initial-cluster", &format!("m0={peer},four={url},m1={second}"));
     servers[1].restart();
     until("the new member to become a voter", || votes(&second));
     assert_eq!(retry(&urls[1], &["get", "alone"]), "alone\nyes\n");
@@ -229,10 +194,7 @@ fn unrecoverable_directory_is_reported() {
     let dir = server.flag("--data-dir");
     let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(1));
-    assert!(
-        error.contains("is already the only voter; there is nothing to recover"),
-        "{error}"
-    );
+    assert!(error.contains("is already the only voter; there is nothing to recover"), "{error}");
     server.restart();
     assert_eq!(retry(&server.client_url, &["get", "key"]), "key\nvalue\n");
 
@@ -254,12 +216,7 @@ fn unrecoverable_directory_is_reported() {
         ("identity", &[20], 3, "identity is corrupt at byte 0"),
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.
         ("manifest", &[0, 4096], 3, "manifest is corrupt at byte 0"),
-        (
-            "0000000000000001.wal",
-            &[110],
-            3,
-            "0000000000000001.wal is corrupt at byte 96",
-        ),
+        ("0000000000000001.wal", &[110], 3, "0000000000000001.wal is corrupt at byte 96"),
     ];
     for (file, offsets, code, message) in files {
         let path = Path::new(&dir).join(file);

@@ -86,10 +86,7 @@ fn put(server: &Server, key: &str) {
 }
 
 fn assert_has(server: &Server, key: &str) {
-    assert_eq!(
-        retry(&server.client_url, &["get", key]),
-        format!("{key}\nx\n")
-    );
+    assert_eq!(retry(&server.client_url, &["get", key]), format!("{key}\nx\n"));
 }
 
 /// Waits until the server has caught up with a cluster of `count` voters and no learners.
@@ -167,12 +164,7 @@ fn back_up_and_destroy(servers: &mut [Server], dir: &TempDir) -> String {
 
 /// Restores a backup into an empty volume, and restarts the server.
 fn restore(server: &mut Server, backup: &str) {
-    let flags = [
-        "--name",
-        "--data-dir",
-        "--initial-cluster",
-        "--initial-advertise-peer-urls",
-    ];
+    let flags = ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls"];
     let flags = flags.map(|flag| format!("{flag}={}", server.flag(flag)));
     let flags = flags.each_ref().map(String::as_str);
     let output = ctl(&[&["snapshot", "restore", backup][..], &flags].concat());
@@ -325,10 +317,7 @@ fn reused_host_does_not_enter_its_former_cluster() {
     restart_until_logged(host, "ignoring cluster");
 
     detach_volume(host);
-    host.set_flag(
-        "--initial-cluster",
-        &format!("{only_member},new={}", free_url()),
-    );
+    host.set_flag("--initial-cluster", &format!("{only_member},new={}", free_url()));
     host.set_flag("--initial-cluster-state", "existing");
     restart_until_logged(host, "ignoring cluster");
     assert!(!host.is_ready());
@@ -493,10 +482,7 @@ fn requests_on_a_rejoining_member_wait() {
     let gateway = send_gateway_put(wiped);
     block_on(async {
         let mut client = wiped.kv().await;
-        let request = PutRequest {
-            key: "b".into(),
-            ..PutRequest::default()
-        };
+        let request = PutRequest { key: "b".into(), ..PutRequest::default() };
         let put = tokio::spawn(async move { client.put(request).await });
         tokio::task::yield_now().await;
         assert!(http(wiped.address(), "/readyz").starts_with("HTTP/1.1 503"));
@@ -576,10 +562,7 @@ fn rejoining_member_is_not_healthy_before_it_votes() {
         check.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving)
     };
     // This is the request of `endpoint health`.
-    let request = RangeRequest {
-        key: "health".into(),
-        ..RangeRequest::default()
-    };
+    let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
     let can_read = || block_on(async { server.kv().await.range(request.clone()).await.is_ok() });
     let check = |what: &str, passes: &dyn Fn() -> bool| {
         poll(what, POLL_INTERVAL, passes);

@@ -65,36 +65,18 @@ async fn delete_and_compact(kv: &mut KvClient<Channel>, key: &str) {
         target_union: Some(other_value),
         ..Compare::default()
     }];
-    let success = vec![RequestOp {
-        request: Some(Request::RequestDeleteRange(deletion(key, ""))),
-    }];
-    let txn = TxnRequest {
-        compare,
-        success,
-        ..TxnRequest::default()
-    };
-    let deleted = kv
-        .txn(txn)
-        .await
-        .expect("transaction without puts should succeed");
-    let revision = deleted
-        .into_inner()
-        .header
-        .expect("response should have a header")
-        .revision;
+    let success = vec![RequestOp { request: Some(Request::RequestDeleteRange(deletion(key, ""))) }];
+    let txn = TxnRequest { compare, success, ..TxnRequest::default() };
+    let deleted = kv.txn(txn).await.expect("transaction without puts should succeed");
+    let revision = deleted.into_inner().header.expect("response should have a header").revision;
     compact(kv, revision).await;
 }
 
 /// Compacts the history and waits until the old revisions have been removed from the store's file.
 async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
-    let compaction = CompactionRequest {
-        revision,
-        physical: true,
-    };
+    let compaction = CompactionRequest { revision, physical: true };
     let compacted = tokio::time::timeout(2 * TIMEOUT, kv.compact(compaction)).await;
-    compacted
-        .expect("store should have enough space to flush")
-        .expect("compaction should succeed");
+    compacted.expect("store should have enough space to flush").expect("compaction should succeed");
 }
 
 async fn wait_for_space(kv: &mut KvClient<Channel>) {
@@ -109,39 +91,27 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..30 {
-            put(&mut kv, &format!("key{number:02}"))
-                .await
-                .expect("write should succeed");
+            put(&mut kv, &format!("key{number:02}")).await.expect("write should succeed");
         }
         assert_eq!(reserve_bytes(&disk), RESERVE_BYTES);
         // Wait until the store is idle before filling the disk, because a write in progress would
         // run out of space and stop the server.
         compact(&mut kv, 2).await;
         disk.fill();
-        let rejected = put(&mut kv, "more")
-            .await
-            .expect_err("put should fail on a full disk");
+        let rejected = put(&mut kv, "more").await.expect_err("put should fail on a full disk");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         for number in 0..8 {
             delete_and_compact(&mut kv, &format!("key{number:02}")).await;
         }
-        put(&mut kv, "more")
-            .await
-            .expect_err("put should fail on a full disk");
+        put(&mut kv, "more").await.expect_err("put should fail on a full disk");
         server.kill();
         server.restart();
         let mut kv = server.kv().await;
-        put(&mut kv, "more")
-            .await
-            .expect_err("put should fail on a full disk");
+        put(&mut kv, "more").await.expect_err("put should fail on a full disk");
         delete_and_compact(&mut kv, "key08").await;
         disk.empty();
         wait_for_space(&mut kv).await;
-        assert_eq!(
-            reserve_bytes(&disk),
-            RESERVE_BYTES,
-            "the reserve should be restored"
-        );
+        assert_eq!(reserve_bytes(&disk), RESERVE_BYTES, "the reserve should be restored");
     });
     // The server accepts puts again before it logs the recovery.
     for message in ["the disk is full", "disk space is available again"] {
@@ -165,13 +135,7 @@ fn deleting_keys_frees_a_full_disk() {
         };
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         let deleted = kv.delete_range(deletion("key", "kez")).await;
-        assert_eq!(
-            deleted
-                .expect("deletion should succeed")
-                .into_inner()
-                .deleted,
-            number
-        );
+        assert_eq!(deleted.expect("deletion should succeed").into_inner().deleted, number);
         delete_and_compact(&mut kv, "key0").await;
         // Log compaction also frees some space, but not enough for these puts. They succeed only if
         // the space used by the deleted keys has also been freed.

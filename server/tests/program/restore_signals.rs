@@ -21,9 +21,7 @@ impl BlockedRestore {
     /// Starts the restore through `env`, which receives `env_flags`.
     fn start(env_flags: &[&str], flags: &[&str]) -> Self {
         let dir = temp_dir();
-        let created = Command::new("mkfifo")
-            .arg(dir.path().join("backup"))
-            .status();
+        let created = Command::new("mkfifo").arg(dir.path().join("backup")).status();
         assert!(created.expect("mkfifo should start").success());
         let child = Command::new("env")
             .args(env_flags)
@@ -75,10 +73,6 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
     restore.signal(Signal::TERM);
     let status = status.expect("process should exist");
     let mask = u128::from_str_radix(after(&status, "SigIgn:").trim(), 16);
-    assert_eq!(
-        mask.map(|mask| mask & 1),
-        Ok(1),
-        "SIGHUP should stay ignored"
-    );
+    assert_eq!(mask.map(|mask| mask & 1), Ok(1), "SIGHUP should stay ignored");
     restore.assert_clean_exit(143);
 }

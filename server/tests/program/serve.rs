@@ -35,10 +35,7 @@ fn assert_fails(args: &[&str], code: i32, text: &str) {
 
 /// Waits until the server is the leader, then reads a key.
 fn value(server: &Server, key: &str) -> Vec<u8> {
-    let request = RangeRequest {
-        key: Bytes::from(key.to_owned()),
-        ..RangeRequest::default()
-    };
+    let request = RangeRequest { key: Bytes::from(key.to_owned()), ..RangeRequest::default() };
     let response = block_on(async { server.kv().await.range(request).await });
     let response = response.expect("server should respond").into_inner();
     response.kvs[0].value.to_vec()
@@ -70,18 +67,9 @@ fn port_in_use_and_locked_directory_are_rejected() {
     crate::ctl::retry(&server.client_url, &["get", "key"]);
     let dir = temp_dir();
     let new_dir = dir.path().join("data").display().to_string();
-    let args = [
-        "serve",
-        "--data-dir",
-        &new_dir,
-        "--listen-client-urls",
-        &server.client_url,
-    ];
+    let args = ["serve", "--data-dir", &new_dir, "--listen-client-urls", &server.client_url];
     assert_fails(&args, 1, "Address already in use");
-    assert!(
-        !dir.path().join("data").exists(),
-        "the directory should not exist"
-    );
+    assert!(!dir.path().join("data").exists(), "the directory should not exist");
     let client = free_url();
     let peer = free_url();
     let data = server.data_dir();
@@ -100,11 +88,7 @@ fn port_in_use_and_locked_directory_are_rejected() {
 
 #[test]
 fn bad_usage_exits_with_2() {
-    assert_fails(
-        &["serve", "--listen-client-urls", "localhost"],
-        2,
-        "is not a valid URL",
-    );
+    assert_fails(&["serve", "--listen-client-urls", "localhost"], 2, "is not a valid URL");
     assert_fails(&["serve", "--data-dri", "x"], 2, "--data-dir");
     assert_fails(&["serve", "-data-dri=x"], 2, "--data-dir");
     assert_fails(&["serve", "-force-new-cluster"], 2, "`little-raft recover`");
@@ -118,10 +102,7 @@ fn bad_usage_exits_with_2() {
     let ignored = ["--initial-cluster", "b=http://h:1"];
     let args = [&["serve", "--config-file", &file][..], &ignored].concat();
     for (text, reason) in [
-        (
-            "heartbeat-interval: soon",
-            "invalid value 'soon' for '--heartbeat-interval",
-        ),
+        ("heartbeat-interval: soon", "invalid value 'soon' for '--heartbeat-interval"),
         ("listen-client-urls: localhost", "is not a valid URL"),
     ] {
         std::fs::write(&file, text).expect("path should be writable");
@@ -138,26 +119,14 @@ fn unwritable_directory_is_reported() {
     std::fs::write(&file, "in the way").expect("file should be writable");
     let client = free_url();
     let inside = file.join("data").display().to_string();
-    assert_fails(
-        &[
-            "serve",
-            "--listen-client-urls",
-            &client,
-            "--data-dir",
-            &inside,
-        ],
-        1,
-        &inside,
-    );
+    assert_fails(&["serve", "--listen-client-urls", &client, "--data-dir", &inside], 1, &inside);
 }
 
 #[test]
 fn own_environment_variables_override_etcd_variables() {
     let bad = |ours: Option<&str>, etcd_value: &str| {
         let mut command = Command::new(PROGRAM);
-        command
-            .arg("serve")
-            .env("ETCD_LISTEN_CLIENT_URLS", etcd_value);
+        command.arg("serve").env("ETCD_LISTEN_CLIENT_URLS", etcd_value);
         if let Some(ours) = ours {
             command.env("LITTLE_RAFT_LISTEN_CLIENT_URLS", ours);
         }
@@ -171,14 +140,7 @@ fn own_environment_variables_override_etcd_variables() {
 #[test]
 fn sigterm_stops_gracefully_and_keeps_data() {
     let mut server = Server::single();
-    block_on(async {
-        server
-            .kv()
-            .await
-            .put(put("key", 3))
-            .await
-            .expect("put should succeed")
-    });
+    block_on(async { server.kv().await.put(put("key", 3)).await.expect("put should succeed") });
     assert_eq!(server.terminate(), Some(0));
     server.restart();
     assert_eq!(value(&server, "key"), b"xxx");
@@ -217,22 +179,14 @@ fn broken_stderr_does_not_stop_the_server() {
 #[test]
 fn corrupt_store_exits_with_3() {
     let mut server = Server::single();
-    block_on(async {
-        server
-            .kv()
-            .await
-            .put(put("key", 3000))
-            .await
-            .expect("put should succeed")
-    });
+    block_on(async { server.kv().await.put(put("key", 3000)).await.expect("put should succeed") });
     assert_eq!(server.terminate(), Some(0));
     let path = server.dir.path().join("data/state/store.redb");
     let intact = std::fs::read(&path).expect("store should be readable");
     let mut stored = intact.clone();
     let needle = [b'x'; 100];
-    let offsets: Vec<usize> = (0..stored.len() - 100)
-        .filter(|at| stored[*at..*at + 100] == needle)
-        .collect();
+    let offsets: Vec<usize> =
+        (0..stored.len() - 100).filter(|at| stored[*at..*at + 100] == needle).collect();
     assert!(!offsets.is_empty());
     for at in offsets {
         stored[at] ^= 1;
@@ -262,10 +216,7 @@ fn quota_rejects_puts_but_allows_other_requests() {
         }
         let rejected = rejected.expect("twenty 10 kB values should exceed the quota");
         assert_eq!(rejected.code(), Code::ResourceExhausted);
-        assert_eq!(
-            rejected.message(),
-            "etcdserver: mvcc: database space exceeded"
-        );
+        assert_eq!(rejected.message(), "etcdserver: mvcc: database space exceeded");
         assert_eq!(alarms(&server).await, [AlarmType::Nospace]);
         let health = http(server.address(), "/health");
         assert!(
@@ -277,35 +228,15 @@ fn quota_rejects_puts_but_allows_other_requests() {
         assert!(even_if_full.starts_with("HTTP/1.1 200"), "{even_if_full}");
         let all = |key: &'static [u8]| (Bytes::from_static(key), Bytes::from_static(&[0]));
         let (key, range_end) = all(b"key");
-        let range = RangeRequest {
-            key,
-            range_end,
-            count_only: true,
-            ..RangeRequest::default()
-        };
-        assert!(
-            kv.range(range)
-                .await
-                .expect("read should succeed")
-                .into_inner()
-                .count
-                > 5
-        );
-        let delete = |(key, range_end)| DeleteRangeRequest {
-            key,
-            range_end,
-            prev_kv: false,
-        };
+        let range = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
+        assert!(kv.range(range).await.expect("read should succeed").into_inner().count > 5);
+        let delete = |(key, range_end)| DeleteRangeRequest { key, range_end, prev_kv: false };
         let first = delete((Bytes::from_static(b"key0"), Bytes::new()));
         let without_put = TxnRequest {
-            success: vec![RequestOp {
-                request: Some(Request::RequestDeleteRange(first)),
-            }],
+            success: vec![RequestOp { request: Some(Request::RequestDeleteRange(first)) }],
             ..TxnRequest::default()
         };
-        kv.txn(without_put)
-            .await
-            .expect("delete-only transaction should succeed");
+        kv.txn(without_put).await.expect("delete-only transaction should succeed");
         let deleted = kv.delete_range(delete(all(b"key"))).await;
         let revision = deleted
             .expect("delete should succeed")
@@ -313,23 +244,15 @@ fn quota_rejects_puts_but_allows_other_requests() {
             .header
             .expect("response should have a header")
             .revision;
-        let compact = littleraft_api::etcdserverpb::CompactionRequest {
-            revision,
-            physical: true,
-        };
-        kv.compact(compact)
-            .await
-            .expect("compaction should succeed");
+        let compact = littleraft_api::etcdserverpb::CompactionRequest { revision, physical: true };
+        kv.compact(compact).await.expect("compaction should succeed");
         // The alarm remains listed until an operator disarms it, but it no longer blocks any
         // requests.
         assert_eq!(alarms(&server).await, [AlarmType::Nospace]);
         assert!(http(server.address(), "/health").starts_with("HTTP/1.1 200"));
         let stored = kv.put(put("key", 10_000)).await;
         stored.expect("write should succeed again");
-        assert!(
-            alarms(&server).await.is_empty(),
-            "a successful write should clear the alarm"
-        );
+        assert!(alarms(&server).await.is_empty(), "a successful write should clear the alarm");
     });
 }
 
@@ -341,9 +264,7 @@ fn too_deeply_nested_transaction_is_rejected() {
     let server = Server::single();
     let nested = |depth: usize| {
         (0..depth).fold(TxnRequest::default(), |txn, _| TxnRequest {
-            success: vec![RequestOp {
-                request: Some(Request::RequestTxn(txn)),
-            }],
+            success: vec![RequestOp { request: Some(Request::RequestTxn(txn)) }],
             ..TxnRequest::default()
         })
     };
@@ -364,10 +285,7 @@ fn too_deeply_nested_transaction_is_rejected() {
 async fn alarms(server: &Server) -> Vec<AlarmType> {
     let mut client = MaintenanceClient::new(server.channel().await);
     let response = client.alarm(AlarmRequest::default()).await;
-    let alarms = response
-        .expect("alarm request should succeed")
-        .into_inner()
-        .alarms;
+    let alarms = response.expect("alarm request should succeed").into_inner().alarms;
     alarms.iter().map(|alarm| alarm.alarm()).collect()
 }
 
@@ -387,9 +305,7 @@ fn http_endpoints_and_unknown_methods_respond() {
         "{version}"
     );
     let vars = http(server.address(), "/debug/vars");
-    let (_, vars) = vars
-        .split_once("\r\n\r\n")
-        .expect("response should have a body");
+    let (_, vars) = vars.split_once("\r\n\r\n").expect("response should have a body");
     let vars: serde_json::Value = serde_json::from_str(vars).expect("JSON should be valid");
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader", "{vars}");
     assert!(http(server.address(), "/nothing").starts_with("HTTP/1.1 404"));
@@ -404,20 +320,13 @@ fn http_endpoints_and_unknown_methods_respond() {
             .expect_err("unknown method should fail")
     });
     assert_eq!(status.code(), Code::Unimplemented);
-    assert!(
-        status
-            .message()
-            .starts_with("etcdserverpb.KV.Unknown is not implemented"),
-        "{status}"
-    );
+    assert!(status.message().starts_with("etcdserverpb.KV.Unknown is not implemented"), "{status}");
 }
 
 fn connect_and_send(server: &Server, bytes: &[u8]) -> TcpStream {
     let mut stream =
         TcpStream::connect(server.address()).expect("server should accept connections");
-    stream
-        .set_read_timeout(Some(TIMEOUT))
-        .expect("timeout should be set");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("timeout should be set");
     stream.write_all(bytes).expect("request should be sent");
     stream
 }
@@ -445,11 +354,7 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     assert!(response.starts_with("HTTP/1.1 400"), "{response:?}");
     // Leave several incomplete requests open. The test then sends the rest of one request a byte at
     // a time, interleaved with the writes of a well-behaved client.
-    let half_sent = [
-        &b"GET /hea"[..],
-        &HTTP_2[..20],
-        &oversized[..HTTP_2.len() + 4],
-    ];
+    let half_sent = [&b"GET /hea"[..], &HTTP_2[..20], &oversized[..HTTP_2.len() + 4]];
     let connections = half_sent.map(|bytes| connect_and_send(&server, bytes));
     let mut slow = connect_and_send(&server, &[]);
     let request = b"GET /health HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n";
@@ -462,12 +367,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
         }
     });
     let mut response = String::new();
-    slow.read_to_string(&mut response)
-        .expect("server should respond");
-    assert!(
-        response.starts_with("HTTP/1.1 200"),
-        "a slow request should succeed: {response}"
-    );
+    slow.read_to_string(&mut response).expect("server should respond");
+    assert!(response.starts_with("HTTP/1.1 200"), "a slow request should succeed: {response}");
     for number in 0..request.len() {
         assert_eq!(value(&server, &format!("key{number}")), b"x");
     }
@@ -494,9 +395,7 @@ fn next_frame(stream: &mut TcpStream) -> Option<(u8, u32)> {
     stream.read_exact(&mut head).ok()?;
     let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
     let mut payload = vec![0; length as usize];
-    stream
-        .read_exact(&mut payload)
-        .expect("frame should be complete");
+    stream.read_exact(&mut payload).expect("frame should be complete");
     let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
     Some((head[3], stream))
 }
@@ -513,15 +412,7 @@ fn head(path: &str) -> Vec<u8> {
     let path_prefix = b"\x83\x86\x04";
     let authority_prefix = b"\x01";
     let content_type_prefix = b"\x0f\x10";
-    [
-        &path_prefix[..],
-        &path,
-        authority_prefix,
-        &authority,
-        content_type_prefix,
-        &content,
-    ]
-    .concat()
+    [&path_prefix[..], &path, authority_prefix, &authority, content_type_prefix, &content].concat()
 }
 
 /// Encodes a message with gRPC framing.
@@ -587,9 +478,7 @@ fn unread_responses_are_bounded() {
     let first = std::iter::from_fn(|| next_frame(&mut stream)).find(|(kind, _)| *kind == HEADERS);
     first.expect("server should respond");
     let timeout = Some(Duration::from_secs(2));
-    stream
-        .set_read_timeout(timeout)
-        .expect("timeout should be set");
+    stream.set_read_timeout(timeout).expect("timeout should be set");
     let responses =
         std::iter::from_fn(|| next_frame(&mut stream)).filter(|(kind, _)| *kind == HEADERS);
     let responses = 1 + responses.count();
@@ -605,9 +494,7 @@ fn unread_responses_are_bounded() {
             reads.spawn(async move { kv.range(all).await });
         }
         while let Some(read) = reads.join_next().await {
-            let response = read
-                .expect("task should not panic")
-                .expect("request should succeed");
+            let response = read.expect("task should not panic").expect("request should succeed");
             assert_eq!(response.into_inner().kvs.len(), MEGABYTES);
         }
     });

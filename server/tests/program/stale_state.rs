@@ -24,16 +24,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Performs a serializable read. It times out until the member has caught up.
 async fn read_local(channel: Channel) -> RangeResponse {
-    let request = RangeRequest {
-        key: "key".into(),
-        serializable: true,
-        ..RangeRequest::default()
-    };
+    let request = RangeRequest { key: "key".into(), serializable: true, ..RangeRequest::default() };
     let read = || async { KvClient::new(channel.clone()).range(request.clone()).await };
     let response = when_available(read).await;
-    response
-        .expect("read should eventually succeed")
-        .into_inner()
+    response.expect("read should eventually succeed").into_inner()
 }
 
 /// Watches all keys without a start revision, and returns the revision at which the watch starts.
@@ -46,13 +40,7 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
     let opened = when_available(|| Watches::open_with(channel.clone(), all.clone(), false)).await;
     let mut watches = opened.expect("watch should eventually start");
     let created = watches.next().await;
-    (
-        watches,
-        created
-            .header
-            .expect("response should have a header")
-            .revision,
-    )
+    (watches, created.header.expect("response should have a header").revision)
 }
 
 /// Performs a read and starts a watch concurrently.
@@ -137,10 +125,7 @@ fn readded_wiped_member_never_returns_empty_state() {
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));
     let id = row.and_then(|row| row.split(", ").next());
-    retry(
-        &others,
-        &["member", "remove", id.expect("member should be listed")],
-    );
+    retry(&others, &["member", "remove", id.expect("member should be listed")]);
     fs::remove_dir_all(&data).expect("path should exist");
     retry(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     servers[2].set_flag("--initial-cluster-state", "existing");

@@ -42,19 +42,10 @@ fn put(
     let ca = authority.certificate();
     let mut flags = vec!["--endpoints", &server.client_url, "--cacert", name(&ca)];
     if let Some(certificate) = certificate {
-        flags.extend([
-            "--cert",
-            name(&certificate.certificate),
-            "--key",
-            name(&certificate.key),
-        ]);
+        flags.extend(["--cert", name(&certificate.certificate), "--key", name(&certificate.key)]);
     }
     let output = ctl(&[&flags[..], &["put", "key", "x"]].concat());
-    if output.status.success() {
-        Ok(text(&output.stdout))
-    } else {
-        Err(text(&output.stderr))
-    }
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
 /// Waits until the server has a leader.
@@ -113,10 +104,7 @@ fn client_explains_why_server_is_untrusted() {
     wait_until_serving(&server, &authority, &client);
     let rejected =
         put(&server, &foreign, Some(&client)).expect_err("unknown CA should be rejected");
-    assert!(
-        rejected.contains("use --cacert to specify the CA"),
-        "{rejected}"
-    );
+    assert!(rejected.contains("use --cacert to specify the CA"), "{rejected}");
     authority.issue_until("server", 2020);
     let rejected = put(&server, &authority, Some(&client))
         .expect_err("expired certificate should be rejected");
@@ -187,9 +175,7 @@ fn auto_tls_certificate_can_be_trusted_by_clients() {
         let endpoints = ["--endpoints", &server.client_url];
         ctl(&[&endpoints[..], flags, &["put", "key", "x"]].concat())
     };
-    until("a put", || {
-        with(&["--cacert", name(&generated)]).status.success()
-    });
+    until("a put", || with(&["--cacert", name(&generated)]).status.success());
     assert!(with(&["--insecure-skip-tls-verify"]).status.success());
     let rejected = text(&with(&[]).stderr);
     assert!(rejected.contains("UnknownIssuer"), "{rejected}");
@@ -215,14 +201,7 @@ fn one_port_serves_both_tls_and_plaintext() {
     retry(&format!("http://{address}"), &["put", "key", "x"]);
     retry(&format!("unix://{}", path.display()), &["get", "key"]);
     let secure = format!("https://{address}");
-    let output = ctl(&[
-        "--endpoints",
-        &secure,
-        "--cacert",
-        name(&generated),
-        "get",
-        "key",
-    ]);
+    let output = ctl(&["--endpoints", &secure, "--cacert", name(&generated), "get", "key"]);
     assert_eq!(text(&output.stdout), "key\nx\n", "{output:?}");
 }
 
@@ -244,13 +223,9 @@ fn https_get(server: &Server, authority: &Path, path: &str) -> String {
     let stream = TcpStream::connect(address).expect("server should accept connections");
     let mut stream = StreamOwned::new(session, stream);
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .expect("request should be sent");
+    stream.write_all(request.as_bytes()).expect("request should be sent");
     let mut response = String::new();
-    stream
-        .read_to_string(&mut response)
-        .expect("server should respond");
+    stream.read_to_string(&mut response).expect("server should respond");
     response
 }
 
@@ -325,18 +300,10 @@ fn certificate_common_name_identifies_the_user() {
     let ca = authority.certificate();
     let by = |certificate: &Issued, args: &[&str]| {
         let connection = ["--endpoints", &server.client_url, "--cacert", name(&ca)];
-        let certificate = [
-            "--cert",
-            name(&certificate.certificate),
-            "--key",
-            name(&certificate.key),
-        ];
+        let certificate =
+            ["--cert", name(&certificate.certificate), "--key", name(&certificate.key)];
         let output = ctl(&[&connection, &certificate, args].concat());
-        if output.status.success() {
-            Ok(())
-        } else {
-            Err(text(&output.stderr))
-        }
+        if output.status.success() { Ok(()) } else { Err(text(&output.stderr)) }
     };
     assert_eq!(by(&root, &["put", "key", "1"]), Ok(()));
     assert_eq!(by(&ann, &["get", "key"]), Ok(()));
@@ -386,16 +353,10 @@ fn unsupported_certificate_is_rejected_with_a_remedy() {
             der[end] = 4;
         }
     }
-    std::fs::write(
-        &client.certificate,
-        pem::encode(&pem::Pem::new("CERTIFICATE", der)),
-    )
-    .unwrap();
+    std::fs::write(&client.certificate, pem::encode(&pem::Pem::new("CERTIFICATE", der))).unwrap();
     let server = server(&certificate, &authority);
     until("the remedy", || {
         put(&server, &authority, Some(&client)).is_err()
-            && server
-                .logged()
-                .contains("SHA-512 are not supported; reissue")
+            && server.logged().contains("SHA-512 are not supported; reissue")
     });
 }

@@ -33,11 +33,7 @@ impl Pki {
         let dir = temp_dir();
         let authority = Authority::new(dir.path());
         let certificate = authority.issue("member");
-        Self {
-            authority,
-            certificate,
-            dir,
-        }
+        Self { authority, certificate, dir }
     }
 
     /// Returns the flags that enable TLS on both ports, together with `more`.
@@ -72,10 +68,7 @@ impl Pki {
     /// Returns `true` if the port at `url` accepts a client that offers only `suite`.
     fn accepts(&self, url: &str, certificate: &Issued, suite: u16) -> bool {
         let read = |path: &Path| certificates(path).expect("PEM file should be readable");
-        let trust = Trust {
-            authorities: read(&self.authority.certificate()),
-            ..Trust::default()
-        };
+        let trust = Trust { authorities: read(&self.authority.certificate()), ..Trust::default() };
         let config = ClientConfig::builder_with_provider(provider_with(&[suite]).into())
             .with_safe_default_protocol_versions()
             .expect("cipher suite should be supported")
@@ -86,16 +79,12 @@ impl Pki {
                 key(&certificate.key).expect("PEM file should be readable"),
             );
         let name = "localhost".try_into().expect("host name should be valid");
-        let session = ClientConnection::new(
-            config.expect("key should match the certificate").into(),
-            name,
-        );
+        let session =
+            ClientConnection::new(config.expect("key should match the certificate").into(), name);
         let address = url.trim_start_matches("https://");
         until("the port", || TcpStream::connect(address).is_ok());
         let socket = TcpStream::connect(address).expect("server should accept connections");
-        socket
-            .set_read_timeout(Some(TEST_TIMEOUT))
-            .expect("timeout should be set");
+        socket.set_read_timeout(Some(TEST_TIMEOUT)).expect("timeout should be set");
         let mut stream = StreamOwned::new(session.expect("TLS session should start"), socket);
         // The server rejects a client by sending a TLS alert. If it accepts the client, it either
         // responds or, on the peer port, closes the connection because this request is not a peer
@@ -117,10 +106,7 @@ impl Pki {
             format!("--cert={}", self.certificate.certificate.display()),
             format!("--key={}", self.certificate.key.display()),
         ];
-        retry(
-            &servers[0].client_url,
-            &[&put[0], &put[1], &put[2], "put", "key", "x"],
-        );
+        retry(&servers[0].client_url, &[&put[0], &put[1], &put[2], "put", "key", "x"]);
     }
 }
 
@@ -164,14 +150,8 @@ fn versions_and_cipher_suites_are_restricted_on_both_ports() {
 #[test]
 fn server_without_usable_cipher_suite_does_not_start() {
     for (flags, expected) in [
-        (
-            &["--cipher-suites=TLS_RSA_WITH_RC4_128_SHA"][..],
-            "contains no supported suite",
-        ),
-        (
-            &["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"],
-            "no usable TLS version",
-        ),
+        (&["--cipher-suites=TLS_RSA_WITH_RC4_128_SHA"][..], "contains no supported suite"),
+        (&["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"], "no usable TLS version"),
         (&["--tls-min-version=TLS1.1"], "TLS1.2, TLS1.3"),
     ] {
         let mut server = Server::single_with(flags);
@@ -197,14 +177,8 @@ fn only_certificates_with_allowed_names_are_accepted() {
     let hosts = "--client-cert-allowed-hostname=x.example.org,a.example.com";
     for (flag, expected_at_peer_port) in [
         ("--peer-cert-allowed-cn=nobody,member", [true, false, false]),
-        (
-            "--peer-cert-allowed-hostname=a.example.com",
-            [true, true, false],
-        ),
-        (
-            "--peer-cert-allowed-hostname=*.example.com",
-            [false, true, false],
-        ),
+        ("--peer-cert-allowed-hostname=a.example.com", [true, true, false]),
+        ("--peer-cert-allowed-hostname=*.example.com", [false, true, false]),
     ] {
         pki.on_both_ports(&[hosts, flag], |client, peer| {
             wait_for(&pki, client, &matching);
@@ -261,12 +235,7 @@ fn ca_certificate_is_accepted_as_leaf_certificate() {
         (ours.own(), true),
         (foreign.own(), false),
         (issue(foreign, "foreign", |_| {}), false),
-        (
-            issue(ours, "old", |params| {
-                params.not_after = date_time_ymd(2020, 1, 1)
-            }),
-            false,
-        ),
+        (issue(ours, "old", |params| params.not_after = date_time_ymd(2020, 1, 1)), false),
         (issue(ours, "server", only_server), false),
     ];
     pki.on_both_ports(&[], |client, peer| {

@@ -80,9 +80,7 @@ fn backup_contains_no_token_signing_key() {
     Accounts::at(&server.client_url).enable_with_root();
     let genuine = authenticate(&server);
     let backup = backup(&server);
-    let (signed, signature) = genuine
-        .rsplit_once('.')
-        .expect("token should have a signature");
+    let (signed, signature) = genuine.rsplit_once('.').expect("token should have a signature");
     for bytes in backup.windows(32) {
         for (algorithm, key) in keys_of(bytes) {
             let forged_signature = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, algorithm);
@@ -112,10 +110,7 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let first = authenticate(&servers[0]);
     assert!(servers.iter().all(|server| is_accepted(&first, server)));
     servers[0].kill();
-    assert!(
-        is_accepted(&first, &servers[1]),
-        "the token should be valid while its issuer is down"
-    );
+    assert!(is_accepted(&first, &servers[1]), "the token should be valid while its issuer is down");
     servers[0].restart();
     assert!(
         is_accepted(&first, &servers[0]),
@@ -132,12 +127,7 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let members = retry(&servers[1].client_url, &[ROOT, "member", "list"]);
     let row = members.lines().find(|row| row.contains("m0"));
     let id = row.and_then(|row| row.split(',').next());
-    let remove = [
-        ROOT,
-        "member",
-        "remove",
-        id.expect("member should be listed"),
-    ];
+    let remove = [ROOT, "member", "remove", id.expect("member should be listed")];
     let other_endpoint = ["--endpoints", &servers[1].client_url];
     until("the removal", || {
         ctl(&[&other_endpoint[..], &remove].concat());
@@ -160,12 +150,7 @@ fn tokens_are_invalid_in_restored_cluster() {
     servers[2].set_flag("--max-request-bytes", "1");
     for server in &mut servers {
         fs::remove_dir_all(server.flag("--data-dir")).expect("path should exist");
-        let flags = [
-            "--name",
-            "--initial-cluster",
-            "--initial-advertise-peer-urls",
-            "--data-dir",
-        ];
+        let flags = ["--name", "--initial-cluster", "--initial-advertise-peer-urls", "--data-dir"];
         let flags = flags.map(|flag| format!("{flag}={}", server.flag(flag)));
         let mut restore = vec!["snapshot", "restore", &backup];
         restore.extend(flags.iter().map(String::as_str));

@@ -58,9 +58,8 @@ pub fn compare<F: Future<Output = Vec<String>>>(scenario: impl Fn(Channel) -> F)
     });
     let both = expected.iter().zip(&actual);
     let differences = both.filter(|(expected, actual)| expected != actual);
-    let differences: Vec<String> = differences
-        .map(|(expected, actual)| format!("etcd: {expected}\nours: {actual}"))
-        .collect();
+    let differences: Vec<String> =
+        differences.map(|(expected, actual)| format!("etcd: {expected}\nours: {actual}")).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert_eq!(expected.len(), actual.len());
 }

@@ -33,13 +33,8 @@ fn unread_backups_do_not_block_reads() {
             let mut client = MaintenanceClient::new(channel.clone());
             backups.spawn(async move { client.snapshot(SnapshotRequest {}).await });
         }
-        let first = backups
-            .join_next()
-            .await
-            .expect("requests should be pending");
-        let _unread = first
-            .expect("task should not panic")
-            .expect("backup should start");
+        let first = backups.join_next().await.expect("requests should be pending");
+        let _unread = first.expect("task should not panic").expect("backup should start");
         for _ in 0..10 {
             let keys = RangeRequest {
                 key: "key".into(),

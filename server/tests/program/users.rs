@@ -25,16 +25,10 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
         .spawn()
         .expect("process should start");
     let mut stdin = child.stdin.take().expect("stream should be piped");
-    stdin
-        .write_all(input.as_bytes())
-        .expect("input should be written");
+    stdin.write_all(input.as_bytes()).expect("input should be written");
     drop(stdin);
     let output = wait_with_timeout(child, TEST_TIMEOUT);
-    if output.status.success() {
-        text(&output.stdout)
-    } else {
-        text(&output.stderr)
-    }
+    if output.status.success() { text(&output.stdout) } else { text(&output.stderr) }
 }
 
 #[test]
@@ -74,26 +68,15 @@ fn password_prompt_disables_echo() {
         .expect("process should start");
     let mut prompt = [0; 10];
     let stderr = child.stderr.as_mut().expect("stream should be piped");
-    stderr
-        .read_exact(&mut prompt)
-        .expect("prompt should appear");
+    stderr.read_exact(&mut prompt).expect("prompt should appear");
     assert_eq!(text(&prompt), "Password: ");
-    keyboard
-        .write_all(b"secret\n")
-        .expect("input should be written");
+    keyboard.write_all(b"secret\n").expect("input should be written");
     // There is no server at this endpoint.
-    assert_eq!(
-        wait_with_timeout(child, TEST_TIMEOUT).status.code(),
-        Some(1)
-    );
+    assert_eq!(wait_with_timeout(child, TEST_TIMEOUT).status.code(), Some(1));
     // Echo is enabled again.
-    keyboard
-        .write_all(b"open\n")
-        .expect("input should be written");
+    keyboard.write_all(b"open\n").expect("input should be written");
     let mut output = [0; 8];
-    keyboard
-        .read_exact(&mut output)
-        .expect("terminal should have output");
+    keyboard.read_exact(&mut output).expect("terminal should have output");
     assert_eq!(text(&output), "\r\nopen\r\n");
     drop(terminal);
 }

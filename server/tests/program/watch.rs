@@ -44,14 +44,9 @@ enum Action {
 
 fn script() -> Vec<Step> {
     use Action::{Cancel, Compact, Delete, Put, Replace, RequestProgress, Watch};
-    let with_previous = |watch| WatchCreateRequest {
-        prev_kv: true,
-        ..watch
-    };
-    let without = |filter: FilterType, watch| WatchCreateRequest {
-        filters: vec![filter.into()],
-        ..watch
-    };
+    let with_previous = |watch| WatchCreateRequest { prev_kv: true, ..watch };
+    let without =
+        |filter: FilterType, watch| WatchCreateRequest { filters: vec![filter.into()], ..watch };
     let numbered = |watch_id, watch| WatchCreateRequest { watch_id, ..watch };
     vec![
         (Put("a", "1"), 0),
@@ -98,10 +93,7 @@ fn script() -> Vec<Step> {
 
 /// Clears the fields of a response that differ between servers.
 fn clear_ids(mut response: WatchResponse) -> WatchResponse {
-    let header = response
-        .header
-        .as_mut()
-        .expect("response should have a header");
+    let header = response.header.as_mut().expect("response should have a header");
     header.cluster_id = 0;
     header.member_id = 0;
     header.raft_term = 0;
@@ -114,12 +106,7 @@ async fn put(server: &Server, key: &str, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..PutRequest::default()
     };
-    let response = server
-        .kv()
-        .await
-        .put(put)
-        .await
-        .expect("put should succeed");
+    let response = server.kv().await.put(put).await.expect("put should succeed");
     let header = response.into_inner().header;
     header.expect("response should have a header").revision
 }
@@ -132,23 +119,16 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
     for (step, count) in script() {
         match step {
             Action::Watch(request) => {
-                watches
-                    .send_request(RequestUnion::CreateRequest(request))
-                    .await
+                watches.send_request(RequestUnion::CreateRequest(request)).await
             }
             Action::Cancel(watch_id) => {
                 let request = WatchCancelRequest { watch_id };
-                watches
-                    .send_request(RequestUnion::CancelRequest(request))
-                    .await;
+                watches.send_request(RequestUnion::CancelRequest(request)).await;
             }
             Action::RequestProgress => watches.request_progress().await,
             Action::Put(key, value) => {
-                let request = PutRequest {
-                    key: key.into(),
-                    value: value.into(),
-                    ..PutRequest::default()
-                };
+                let request =
+                    PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() };
                 kv.put(request).await.expect("put should succeed");
             }
             Action::Delete(key, range_end) => {
@@ -157,9 +137,7 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                     range_end: range_end.into(),
                     prev_kv: false,
                 };
-                kv.delete_range(request)
-                    .await
-                    .expect("delete should succeed");
+                kv.delete_range(request).await.expect("delete should succeed");
             }
             Action::Replace(key) => {
                 let delete = Request::RequestDeleteRange(DeleteRangeRequest {
@@ -167,13 +145,9 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                     range_end: "\0".into(),
                     prev_kv: false,
                 });
-                let put = Request::RequestPut(PutRequest {
-                    key: key.into(),
-                    ..PutRequest::default()
-                });
-                let operation = |request| RequestOp {
-                    request: Some(request),
-                };
+                let put =
+                    Request::RequestPut(PutRequest { key: key.into(), ..PutRequest::default() });
+                let operation = |request| RequestOp { request: Some(request) };
                 let txn = TxnRequest {
                     success: [delete, put].map(operation).into(),
                     ..TxnRequest::default()
@@ -181,13 +155,8 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                 kv.txn(txn).await.expect("transaction should succeed");
             }
             Action::Compact(revision) => {
-                let request = CompactionRequest {
-                    revision,
-                    physical: true,
-                };
-                kv.compact(request)
-                    .await
-                    .expect("compaction should succeed");
+                let request = CompactionRequest { revision, physical: true };
+                kv.compact(request).await.expect("compaction should succeed");
             }
         }
         let mut responses = Vec::new();
@@ -244,10 +213,7 @@ fn new_watch_misses_no_concurrent_write() {
         let mut kv = server.kv().await;
         let writing = tokio::spawn(async move {
             loop {
-                let put = PutRequest {
-                    key: "key".into(),
-                    ..PutRequest::default()
-                };
+                let put = PutRequest { key: "key".into(), ..PutRequest::default() };
                 kv.put(put).await.expect("put should succeed");
             }
         });
@@ -255,10 +221,7 @@ fn new_watch_misses_no_concurrent_write() {
         for _ in 0..WATCHES {
             let created = watches.watch(watch("key", "", 0)).await;
             let first = watches.next().await;
-            let event = first.events[0]
-                .kv
-                .as_ref()
-                .expect("event should have a key");
+            let event = first.events[0].kv.as_ref().expect("event should have a key");
             assert_eq!(event.mod_revision, revision(&created) + 1);
             let watch_id = created.watch_id;
             let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id });
@@ -317,10 +280,7 @@ fn idle_watch_gets_requested_progress_notifications() {
         block_on(async {
             let mut watches = Watches::open(server.channel().await).await;
             watches.watch(watch("key", "", 0)).await;
-            let with_progress = WatchCreateRequest {
-                progress_notify: true,
-                ..watch("key", "", 0)
-            };
+            let with_progress = WatchCreateRequest { progress_notify: true, ..watch("key", "", 0) };
             watches.watch(with_progress).await;
             let other = put(&server, "other", "").await;
             loop {
@@ -344,20 +304,11 @@ fn shutdown_cancels_long_running_requests_immediately() {
         let mut watches = Watches::open(channel.clone()).await;
         watches.watch(watch("key", "", 0)).await;
         let mut locks = LockClient::new(channel.clone());
-        let lock = LockRequest {
-            name: "lock".into(),
-            lease: 0,
-        };
+        let lock = LockRequest { name: "lock".into(), lease: 0 };
         locks.lock(lock.clone()).await.expect("lock should be free");
         let waiting = tokio::spawn(async move { locks.lock(lock).await });
         let client = server.client();
-        let queue = async || {
-            client
-                .get_all("lock/", None)
-                .await
-                .expect("read should succeed")
-                .1
-        };
+        let queue = async || client.get_all("lock/", None).await.expect("read should succeed").1;
         while queue().await.len() < 2 {}
         let all = HealthCheckRequest::default();
         let health = HealthClient::new(channel.clone()).watch(all).await;
@@ -365,23 +316,14 @@ fn shutdown_cancels_long_running_requests_immediately() {
         health.message().await.expect("request should succeed");
         let (requests, receiver) = channel_of_requests();
         let unknown = LeaseKeepAliveRequest { id: 1 };
-        requests
-            .send(unknown)
-            .await
-            .expect("request should be queued");
+        requests.send(unknown).await.expect("request should be queued");
         let renewals = LeaseClient::new(channel).lease_keep_alive(receiver).await;
         let mut renewals = renewals.expect("stream should open").into_inner();
         renewals.message().await.expect("request should succeed");
         server.request_stop();
         let status = [
-            watches
-                .next_or_end()
-                .await
-                .expect_err("request should fail on shutdown"),
-            renewals
-                .message()
-                .await
-                .expect_err("request should fail on shutdown"),
+            watches.next_or_end().await.expect_err("request should fail on shutdown"),
+            renewals.message().await.expect_err("request should fail on shutdown"),
             waiting
                 .await
                 .expect("task should not panic")
@@ -390,10 +332,7 @@ fn shutdown_cancels_long_running_requests_immediately() {
         for status in status {
             assert_eq!(status.message(), "etcdserver: server stopped");
         }
-        assert_eq!(
-            health.message().await.expect("stream should end cleanly"),
-            None
-        );
+        assert_eq!(health.message().await.expect("stream should end cleanly"), None);
         until("the server to exit", || server.exit_status().is_some());
         // The server logs this warning if it waits until the end of the grace period.
         assert!(!server.logged().contains("aborted at shutdown"));
@@ -408,10 +347,7 @@ fn large_revision_is_fragmented_if_allowed() {
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
         watches.watch(watch("a", "c", 0)).await;
-        let in_parts = WatchCreateRequest {
-            fragment: true,
-            ..watch("a", "c", 0)
-        };
+        let in_parts = WatchCreateRequest { fragment: true, ..watch("a", "c", 0) };
         watches.watch(in_parts).await;
         let put = |key: &'static str| RequestOp {
             request: Some(Request::RequestPut(PutRequest {
@@ -420,16 +356,8 @@ fn large_revision_is_fragmented_if_allowed() {
                 ..PutRequest::default()
             })),
         };
-        let txn = TxnRequest {
-            success: ["a", "b"].map(put).into(),
-            ..TxnRequest::default()
-        };
-        server
-            .kv()
-            .await
-            .txn(txn)
-            .await
-            .expect("transaction should succeed");
+        let txn = TxnRequest { success: ["a", "b"].map(put).into(), ..TxnRequest::default() };
+        server.kv().await.txn(txn).await.expect("transaction should succeed");
         let mut received = Vec::new();
         for _ in 0..3 {
             let response = watches.next().await;
@@ -470,35 +398,23 @@ fn require_leader_watch_ends_without_leader() {
         let mut ordinary = Watches::open(channel.clone()).await;
         ordinary.watch(watch("key", "", 0)).await;
         servers[1..].iter_mut().for_each(Server::kill);
-        let status = requiring_leader
-            .next_or_end()
-            .await
-            .expect_err("watch should end without a leader");
+        let status =
+            requiring_leader.next_or_end().await.expect_err("watch should end without a leader");
         assert_eq!(status.message(), "etcdserver: no leader");
         let rejected = Watches::open_with(channel, first(), true).await;
-        assert!(
-            rejected.is_err(),
-            "new watches should be rejected without a leader"
-        );
+        assert!(rejected.is_err(), "new watches should be rejected without a leader");
         // The other watch resumes where it left off.
         servers[1..].iter_mut().for_each(Server::restart);
         let client = servers[1].client();
         let written =
-            eventually_async(
-                async || match client.put("key", "", Duration::from_secs(5)).await {
-                    Outcome::Acknowledged { revision } => Ok(revision),
-                    outcome => Err(format!("{outcome:?}")),
-                },
-            )
+            eventually_async(async || match client.put("key", "", Duration::from_secs(5)).await {
+                Outcome::Acknowledged { revision } => Ok(revision),
+                outcome => Err(format!("{outcome:?}")),
+            })
             .await;
         // An earlier attempt may also have been applied.
         let is_written = |event: &Event| {
-            event
-                .kv
-                .as_ref()
-                .expect("event should have a key")
-                .mod_revision
-                == written
+            event.kv.as_ref().expect("event should have a key").mod_revision == written
         };
         while !ordinary.next().await.events.iter().any(is_written) {}
     });

@@ -34,9 +34,7 @@ impl Watcher {
             .spawn()
             .expect("process should start");
         let input = child.stdin.as_mut().expect("stream should be piped");
-        input
-            .write_all(stdin.as_bytes())
-            .expect("input should be written");
+        input.write_all(stdin.as_bytes()).expect("input should be written");
         Self { child, printed }
     }
 
@@ -66,11 +64,7 @@ fn output_matches_etcdctl() {
         (&["a", "--rev=1", "--prev-kv", "-w", "json"], "", 1),
         (&["a", "--rev=1", "--", "sh", "-c", script], "", 28),
         (&["-i"], "watch --prefix a --rev 3\n", 9),
-        (
-            &["-i"],
-            "watch future --rev=100 --prev-kv\nnonsense\nwatch b --rev=1 -- echo hi\n",
-            4,
-        ),
+        (&["-i"], "watch future --rev=100 --prev-kv\nnonsense\nwatch b --rev=1 -- echo hi\n", 4),
     ];
     for (number, (args, stdin, lines)) in cases.iter().enumerate() {
         let args = [&["--endpoints", url, "watch"], *args].concat();
@@ -92,10 +86,7 @@ fn output_matches_etcdctl() {
 fn watch_resumes_on_another_server() {
     let mut servers = Server::three_with_elections(&[]);
     let dir = temp_dir();
-    let urls: Vec<String> = servers
-        .iter()
-        .map(|server| server.client_url.clone())
-        .collect();
+    let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
     // Wait for a leader, because a put during an election could be retried and produce two events.
     retry(&all, &["get", "key"]);
@@ -111,9 +102,7 @@ fn watch_resumes_on_another_server() {
         let value = format!("without {lost}");
         retry(&urls[2], &["put", "key", &value]);
         expected += &format!("PUT\nkey\n{value}\n");
-        until(&format!("{expected} after {}", watching.text()), || {
-            watching.text() == expected
-        });
+        until(&format!("{expected} after {}", watching.text()), || watching.text() == expected);
         server.restart();
     }
 }

@@ -41,20 +41,13 @@ fn bytes_in(dir: &Path) -> u64 {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return 0,
             metadata => metadata.expect("metadata should be readable"),
         };
-        if metadata.is_dir() {
-            bytes_in(&entry.path())
-        } else {
-            metadata.len()
-        }
+        if metadata.is_dir() { bytes_in(&entry.path()) } else { metadata.len() }
     });
     bytes.sum()
 }
 
 fn count_keys(server: &Server) -> usize {
-    let keys = retry(
-        &server.client_url,
-        &["get", "key", "--prefix", "--count-only"],
-    );
+    let keys = retry(&server.client_url, &["get", "key", "--prefix", "--count-only"]);
     keys.trim().parse().expect("output should be a number")
 }
 
@@ -89,11 +82,7 @@ fn witness_lets_either_full_replica_fail() {
         written += 10;
         servers[leader_index].kill();
         servers[other].resume();
-        assert_eq!(
-            count_keys(&servers[other]),
-            written,
-            "all acknowledged keys should exist"
-        );
+        assert_eq!(count_keys(&servers[other]), written, "all acknowledged keys should exist");
         put_all(&servers[other], keys(written), &value);
         written += 10;
         servers[leader_index].restart();
@@ -120,13 +109,7 @@ fn witness_uses_little_disk_space() {
         "30 MB were written: {bytes} bytes at the witness, {} at the leader",
         used(leader_index)
     );
-    assert!(
-        !servers[WITNESS]
-            .dir
-            .path()
-            .join("data/state/store.redb")
-            .exists()
-    );
+    assert!(!servers[WITNESS].dir.path().join("data/state/store.redb").exists());
 }
 
 #[test]
@@ -188,10 +171,7 @@ fn witness_joins_and_leaves() {
             let rows = retry(&first.client_url, &["member", "list"]);
             let is_match =
                 |row: &&str| row.contains(&peer) && row.split(", ").nth(5) == Some("false");
-            rows.lines()
-                .find(is_match)
-                .filter(|row| row.contains(name))
-                .map(drop)
+            rows.lines().find(is_match).filter(|row| row.contains(name)).map(drop)
         });
         (added, joined)
     };
@@ -208,11 +188,8 @@ fn witness_joins_and_leaves() {
     second.restart();
     let rows = retry(&first.client_url, &["member", "list"]);
     let row = rows.lines().find(|row| row.ends_with(", true"));
-    let id = row
-        .expect("member should be listed")
-        .split(", ")
-        .next()
-        .expect("row should have an ID");
+    let id =
+        row.expect("member should be listed").split(", ").next().expect("row should have an ID");
     retry(&first.client_url, &["member", "remove", id]);
     let exit_status = until_some("the server to exit", || witness.exit_status());
     assert_eq!(exit_status.code(), Some(0), "{}", witness.logged());
@@ -235,19 +212,12 @@ fn data_directory_cannot_switch_between_witness_and_full() {
     servers[WITNESS].set_flag("--data-dir", &dirs[0]);
     for (n, reason) in [
         (0, "belongs to a witness; start it with --witness"),
-        (
-            WITNESS,
-            "belongs to a full member; start it without --witness",
-        ),
+        (WITNESS, "belongs to a full member; start it without --witness"),
     ] {
         servers[n].restart();
         let exit_status = until_some("the server to exit", || servers[n].exit_status());
         assert_eq!(exit_status.code(), Some(1));
-        assert!(
-            servers[n].logged().contains(reason),
-            "{}",
-            servers[n].logged()
-        );
+        assert!(servers[n].logged().contains(reason), "{}", servers[n].logged());
     }
 }
 
@@ -277,19 +247,13 @@ fn wiped_witness_is_ready_only_once_it_votes() {
     put_all(&servers[0], ["key1".into()], "x");
     let data_dir = servers[WITNESS].flag("--data-dir").to_owned();
     let member_file = format!("{data_dir}.member");
-    until_some("the witness's member file", || {
-        std::fs::metadata(&member_file).ok()
-    });
+    until_some("the witness's member file", || std::fs::metadata(&member_file).ok());
     servers[WITNESS].kill();
     std::fs::remove_dir_all(&data_dir).expect("directory should be removable");
     servers[WITNESS].restart();
     until_some("the witness's port", || status(&servers[WITNESS]));
     // Poll without a backoff, because the witness is a learner only briefly.
-    poll(
-        "the witness to become ready",
-        Duration::from_millis(5),
-        || servers[WITNESS].is_ready(),
-    );
+    poll("the witness to become ready", Duration::from_millis(5), || servers[WITNESS].is_ready());
     servers[1].kill();
     put_all(&servers[0], ["key2".into()], "x");
 }

@@ -21,18 +21,13 @@ const TTL: i64 = 3;
 /// applied.
 pub fn command(random: &mut WorkloadRng<'_>, model: &Model) -> Vec<u8> {
     let key = vec![b'a' + random.below(20) as u8];
-    let mut user = pick(
-        random,
-        &["root", "root", "root", "ann", "ann", "bob", "bob", ""],
-    );
+    let mut user = pick(random, &["root", "root", "root", "ann", "ann", "bob", "bob", ""]);
     let kind = match random.below(50) {
         0..=1 => Kind::Compact(CompactionRequest {
             revision: model.revision() + 2 - random.below(30) as i64,
             physical: false,
         }),
-        2 => Kind::RaiseRevision(RaiseRevision {
-            by: random.below(100),
-        }),
+        2 => Kind::RaiseRevision(RaiseRevision { by: random.below(100) }),
         3..=8 => Kind::DeleteRange(DeleteRangeRequest {
             range_end: vec![key[0] + random.below(3) as u8].into(),
             key: key.into(),
@@ -56,10 +51,7 @@ pub fn command(random: &mut WorkloadRng<'_>, model: &Model) -> Vec<u8> {
             ..PutRequest::default()
         }),
     };
-    let caller = Caller {
-        user,
-        auth_revision: model.auth.revision,
-    };
+    let caller = Caller { user, auth_revision: model.auth.revision };
     encode_for(Some(caller), kind).to_vec()
 }
 
@@ -79,19 +71,13 @@ fn lease_command(random: &mut WorkloadRng<'_>) -> Kind {
 fn enable_auth_step(random: &mut WorkloadRng<'_>) -> Kind {
     match random.below(3) {
         0 => add_user("root".into()),
-        1 => Kind::GrantRole(AuthUserGrantRoleRequest {
-            user: "root".into(),
-            role: "root".into(),
-        }),
+        1 => Kind::GrantRole(AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() }),
         _ => Kind::EnableAuth(EnableAuth::default()),
     }
 }
 
 fn add_user(name: String) -> Kind {
-    Kind::AddUser(AuthUserAddRequest {
-        name,
-        ..AuthUserAddRequest::default()
-    })
+    Kind::AddUser(AuthUserAddRequest { name, ..AuthUserAddRequest::default() })
 }
 
 fn auth_command(random: &mut WorkloadRng<'_>) -> Kind {
@@ -105,11 +91,7 @@ fn auth_command(random: &mut WorkloadRng<'_>) -> Kind {
         1 => Kind::DeleteUser(AuthUserDeleteRequest { name }),
         2 => Kind::DeleteRole(AuthRoleDeleteRequest { role }),
         3..=4 => Kind::RevokeRole(AuthUserRevokeRoleRequest { name, role }),
-        5..=6 => Kind::RevokePermission(AuthRoleRevokePermissionRequest {
-            role,
-            key,
-            range_end,
-        }),
+        5..=6 => Kind::RevokePermission(AuthRoleRevokePermissionRequest { role, key, range_end }),
         7..=10 => add_user(name),
         11..=14 => Kind::AddRole(AuthRoleAddRequest { name: role }),
         15..=21 => Kind::GrantRole(AuthUserGrantRoleRequest { user: name, role }),

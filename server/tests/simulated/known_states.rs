@@ -37,10 +37,7 @@ impl KnownStates {
         let hash = store.reader().hash().expect("store should not be corrupt");
         let state = (digest, store.reader().compacted());
         let first = *self.0.lock().hashes.entry(state).or_insert(hash);
-        assert_eq!(
-            first, hash,
-            "two stores with digest {digest} have different contents"
-        );
+        assert_eq!(first, hash, "two stores with digest {digest} have different contents");
     }
 
     /// Returns the model for the store's current state.

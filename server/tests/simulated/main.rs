@@ -154,9 +154,7 @@ impl Simulated {
         let digest = self.digest();
         let position = LogId::new(context.index, context.term);
         let time = to_unix_nanos(context.time);
-        let applied = self
-            .store
-            .execute(position, time, &command.encode_to_vec().into());
+        let applied = self.store.execute(position, time, &command.encode_to_vec().into());
         let caller = command.caller.unwrap_or_default();
         let kind = command.kind.expect("command should have a kind");
         // The model covers neither compactions nor lease timing.
@@ -185,9 +183,9 @@ impl Simulated {
                 self.known.count("a permission allowed a command", 1)
             }
             Outcome::Denied => self.known.count("a command was denied", 1),
-            Outcome::Unknown => self
-                .known
-                .count("a caller was missing or had an outdated auth revision", 1),
+            Outcome::Unknown => {
+                self.known.count("a caller was missing or had an outdated auth revision", 1)
+            }
             Outcome::Done | Outcome::Failed => {}
         }
         self.known.record(&self.store, model);
@@ -284,10 +282,7 @@ impl LeaderTasks for Leases {
         encoded.collect()
     }
     fn handle_outcome(&mut self, number: u64, outcome: Result<(), ProposeError>) {
-        let lessor = self
-            .lessor
-            .as_ref()
-            .expect("replica should have been leader");
+        let lessor = self.lessor.as_ref().expect("replica should have been leader");
         // If the revocation was rejected, the lease becomes due again.
         drop(lessor.handle_outcome(number as i64, outcome));
     }
@@ -302,10 +297,7 @@ fn run(seed: u64) -> Passed {
     let open = |disk: &SimDisk| Simulated::open(disk, known.clone());
     let leases = |simulated: &Simulated| -> Box<dyn LeaderTasks> {
         let reader = simulated.store.reader();
-        Box::new(Leases {
-            reader,
-            lessor: None,
-        })
+        Box::new(Leases { reader, lessor: None })
     };
     let command = |random: &mut WorkloadRng<'_>| commands::command(random, &known.last());
     let mut simulation = Simulation::durable(open, command).with_leader_tasks(leases);
@@ -333,10 +325,7 @@ fn stores_on_faulty_disks_lose_nothing_and_agree() {
     assert!(all.applied > 100 * all.seeds, "{all:?}");
     for situation in SITUATIONS {
         let count = all.reached.get(situation);
-        assert!(
-            count.is_some_and(|times| *times > 0),
-            "never reached: {situation}"
-        );
+        assert!(count.is_some_and(|times| *times > 0), "never reached: {situation}");
     }
 }
 

@@ -108,10 +108,7 @@ impl Model {
     }
 
     fn keys_of(&self, lease: i64) -> Vec<u8> {
-        let attached = self
-            .keys
-            .iter()
-            .filter(|(_, kv)| lease != 0 && kv.lease == lease);
+        let attached = self.keys.iter().filter(|(_, kv)| lease != 0 && kv.lease == lease);
         attached.map(|(key, _)| *key).collect()
     }
 
@@ -124,9 +121,7 @@ impl Model {
             value: put.value,
             lease: put.lease,
             mod_revision: self.revision(),
-            create_revision: prev_kv
-                .as_ref()
-                .map_or(self.revision(), |prev| prev.create_revision),
+            create_revision: prev_kv.as_ref().map_or(self.revision(), |prev| prev.create_revision),
             version: prev_kv.as_ref().map_or(1, |prev| prev.version + 1),
         };
         self.keys.insert(kv.key[0], kv.clone());
@@ -154,19 +149,13 @@ impl Model {
     }
 
     fn record(&mut self, kind: EventType, kv: KeyValue, prev_kv: Option<KeyValue>) {
-        self.events.push_back(Event {
-            r#type: kind.into(),
-            kv: Some(kv),
-            prev_kv,
-        });
+        self.events.push_back(Event { r#type: kind.into(), kv: Some(kv), prev_kv });
     }
 }
 
 impl AuthModel {
     pub fn is_root(&self, user: &str) -> bool {
-        self.users
-            .get(user)
-            .is_some_and(|roles| roles.contains("root"))
+        self.users.get(user).is_some_and(|roles| roles.contains("root"))
     }
 
     fn permits(&self, user: &str, key: u8, filter: Type) -> bool {
@@ -202,17 +191,13 @@ impl AuthModel {
                 require(request.role == "root" || self.roles.contains_key(&request.role))?;
                 bumps_revision = self.users.get_mut(&request.user)?.insert(request.role);
             }
-            Kind::RevokeRole(request) => self
-                .users
-                .get_mut(&request.name)?
-                .take(&request.role)
-                .map(drop)?,
+            Kind::RevokeRole(request) => {
+                self.users.get_mut(&request.name)?.take(&request.role).map(drop)?
+            }
             Kind::GrantPermission(request) => {
                 let granted = request.perm?;
                 let range = (granted.key[0], granted.range_end[0]);
-                self.roles
-                    .get_mut(&request.name)?
-                    .insert(range, granted.perm_type());
+                self.roles.get_mut(&request.name)?.insert(range, granted.perm_type());
             }
             Kind::RevokePermission(request) => {
                 let range = (request.key[0], request.range_end[0]);

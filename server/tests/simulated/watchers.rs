@@ -53,9 +53,7 @@ impl Watchers {
             all: Vec::new(),
             known,
         };
-        watchers.all = (0..WATCHERS.len())
-            .map(|number| watchers.new_watcher(number))
-            .collect();
+        watchers.all = (0..WATCHERS.len()).map(|number| watchers.new_watcher(number)).collect();
         Ok(watchers)
     }
 
@@ -83,8 +81,7 @@ impl Watchers {
                 let received = self.catch_up(number, model)?;
                 self.known.count("a watcher received an event", received);
                 let by_snapshot = received * u64::from(is_restored);
-                self.known
-                    .count("a watcher received an event from a snapshot", by_snapshot);
+                self.known.count("a watcher received an event from a snapshot", by_snapshot);
             }
         }
         if commits.is_multiple_of(WATCHER_LIFETIME) {
@@ -107,24 +104,14 @@ impl Watchers {
             let watcher = &mut self.all[number];
             let next = watcher.next;
             let Some(received) = received else {
-                assert!(
-                    next < compacted,
-                    "revision {next} was wrongly reported as compacted"
-                );
-                self.known
-                    .count("a watcher's next events were compacted", 1);
+                assert!(next < compacted, "revision {next} was wrongly reported as compacted");
+                self.known.count("a watcher's next events were compacted", 1);
                 *watcher = Watcher::new(&self.hub, watcher.filter.clone(), compacted);
                 continue;
             };
             let last = received.last().map_or(next, revision);
-            let due: Vec<Event> = due
-                .into_iter()
-                .filter(|event| revision(event) <= last)
-                .collect();
-            assert_eq!(
-                received, due,
-                "a watcher received unexpected events from revision {next}"
-            );
+            let due: Vec<Event> = due.into_iter().filter(|event| revision(event) <= last).collect();
+            assert_eq!(received, due, "a watcher received unexpected events from revision {next}");
             watcher.next = last + 1;
             count += received.len() as u64;
         }
@@ -160,11 +147,7 @@ impl Watchers {
 
 impl Watcher {
     fn new(hub: &Arc<Hub>, filter: EventFilter, next: i64) -> Self {
-        Self {
-            follow: EventFollower::new(hub, filter.clone(), next),
-            filter,
-            next,
-        }
+        Self { follow: EventFollower::new(hub, filter.clone(), next), filter, next }
     }
 
     /// Returns the events that the watcher has yet to receive, omitting previous values from
@@ -173,11 +156,7 @@ impl Watcher {
         let keys = &self.filter.key..&self.filter.range_end;
         let is_wanted =
             |event: &&Event| event.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));
-        let new = model
-            .events
-            .iter()
-            .rev()
-            .take_while(|event| revision(event) >= self.next);
+        let new = model.events.iter().rev().take_while(|event| revision(event) >= self.next);
         let mut due: Vec<Event> = new.filter(is_wanted).cloned().collect();
         due.reverse();
         for event in due.iter_mut().filter(|event| revision(event) <= compacted) {

@@ -38,10 +38,8 @@ fn run(connection: &Connection) {
 
 fn read_frames(stream: &[u8], connection: &Connection) -> Result<Vec<Bytes>, Reason> {
     let max_bytes = connection.max_read_bytes;
-    let mut socket = ShortReads {
-        stream,
-        max_bytes: max_bytes.map_or(u64::MAX, |bytes| bytes.get().into()),
-    };
+    let mut socket =
+        ShortReads { stream, max_bytes: max_bytes.map_or(u64::MAX, |bytes| bytes.get().into()) };
     let limit = MAX_AMPLIFICATION * stream.len() + SLACK_BYTES;
     with_allocation_limit(limit, || fuzzing::frames(&mut socket, &Options::default()))
 }

@@ -128,10 +128,7 @@ impl Cluster {
 
 impl Request {
     fn into_input(self) -> Option<Input> {
-        let propose = |number: u8, proposal| Input::Propose {
-            number: number.into(),
-            proposal,
-        };
+        let propose = |number: u8, proposal| Input::Propose { number: number.into(), proposal };
         Some(match self {
             Self::Command(number) => propose(number, Proposal::command(0, Bytes::new())),
             Self::Propose(number, proposal) => propose(number, proposal.0?),
@@ -147,29 +144,16 @@ impl Request {
 }
 
 fn new_replica(id: u64) -> Raft {
-    let identity = Identity {
-        cluster: 9,
-        replica: ReplicaId(id),
-        directory_id: id,
-    };
-    let restored = Restored {
-        base: snapshot_meta(LogId::default()),
-        ..Restored::default()
-    };
+    let identity = Identity { cluster: 9, replica: ReplicaId(id), directory_id: id };
+    let restored = Restored { base: snapshot_meta(LogId::default()), ..Restored::default() };
     let raft = Raft::new(Config::new(&identity, id), restored, Now::default());
     raft.expect("config should be valid")
 }
 
 fn snapshot_meta(position: LogId) -> SnapshotMeta {
-    let members = (1..=REPLICAS).map(|id| Member {
-        directory_id: Some(id),
-        ..Member::voter(id, "")
-    });
-    SnapshotMeta {
-        position,
-        membership: Membership::initial(members),
-        terms: Vec::new(),
-    }
+    let members =
+        (1..=REPLICAS).map(|id| Member { directory_id: Some(id), ..Member::voter(id, "") });
+    SnapshotMeta { position, membership: Membership::initial(members), terms: Vec::new() }
 }
 
 /// Returns the only chunk of an empty snapshot.

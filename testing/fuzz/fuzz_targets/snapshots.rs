@@ -63,9 +63,7 @@ fn write(store: &SnapshotStore, index: u64, snapshot: Snapshot) {
         terms: Vec::new(),
     };
     let mut writer = store.begin(&meta).expect("write should succeed");
-    writer
-        .write(&snapshot.content)
-        .expect("write should succeed");
+    writer.write(&snapshot.content).expect("write should succeed");
     writer.finish().expect("write should succeed");
 }
 

@@ -23,8 +23,7 @@ pub fn edit_file(disk: &MemoryDisk, dir: &Path, index: u8, edit: impl FnOnce(&Pa
     let path = &paths[usize::from(index) % paths.len()];
     let mut bytes = read(disk, path);
     edit(path, &mut bytes);
-    disk.replace_file(path, &bytes)
-        .expect("write should succeed");
+    disk.replace_file(path, &bytes).expect("write should succeed");
 }
 
 /// Returns the total size of the files in `dir`, in bytes.

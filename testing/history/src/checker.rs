@@ -52,15 +52,9 @@ pub fn check_each(history: Vec<Operation>) -> Result<(), Vec<Violation>> {
         let key = operation.key.clone();
         by_key.entry(key).or_default().push(operation);
     }
-    let violations = by_key
-        .into_values()
-        .filter_map(|operations| check(operations).err());
+    let violations = by_key.into_values().filter_map(|operations| check(operations).err());
     let violations: Vec<Violation> = violations.map(|violation| *violation).collect();
-    if violations.is_empty() {
-        Ok(())
-    } else {
-        Err(violations)
-    }
+    if violations.is_empty() { Ok(()) } else { Err(violations) }
 }
 
 #[derive(Clone, Copy)]
@@ -77,10 +71,7 @@ fn events(history: &[Operation]) -> Vec<Event> {
     for (index, operation) in history.iter().enumerate() {
         events.push((operation.invoked_at, Event::Invocation(index)));
         if let Some(completed_at) = operation.completed_at {
-            events.push((
-                completed_at.max(operation.invoked_at),
-                Event::Completion(index),
-            ));
+            events.push((completed_at.max(operation.invoked_at), Event::Completion(index)));
         }
     }
     events.sort_by_key(|(at, event)| (*at, matches!(event, Event::Completion(_))));
@@ -91,27 +82,17 @@ fn events(history: &[Operation]) -> Vec<Event> {
 /// omitted if no other operation observed its value. Faults leave many operations unfinished, so
 /// omitting these operations speeds up the search considerably.
 fn relevant_operations(history: &[Operation]) -> Vec<bool> {
-    let mut seen: BTreeSet<u64> = history
-        .iter()
-        .filter_map(|operation| operation.found?.0)
-        .collect();
-    let mut is_relevant: Vec<bool> = history
-        .iter()
-        .map(|operation| operation.completed_at.is_some())
-        .collect();
-    for operation in history
-        .iter()
-        .filter(|operation| operation.completed_at.is_some())
-    {
+    let mut seen: BTreeSet<u64> =
+        history.iter().filter_map(|operation| operation.found?.0).collect();
+    let mut is_relevant: Vec<bool> =
+        history.iter().map(|operation| operation.completed_at.is_some()).collect();
+    for operation in history.iter().filter(|operation| operation.completed_at.is_some()) {
         seen.extend(compared_with(operation));
     }
     loop {
         let before = seen.len();
         for (index, operation) in history.iter().enumerate() {
-            if !is_relevant[index]
-                && operation
-                    .written()
-                    .is_some_and(|value| seen.contains(&value))
+            if !is_relevant[index] && operation.written().is_some_and(|value| seen.contains(&value))
             {
                 is_relevant[index] = true;
                 seen.extend(compared_with(operation));
@@ -150,9 +131,8 @@ impl Configuration {
     fn after(&self, index: usize, operation: &Operation) -> Option<Self> {
         let content = operation.step(self.content)?;
         let mut applied = self.applied.clone();
-        let position = applied
-            .binary_search(&index)
-            .expect_err("operation should not be applied yet");
+        let position =
+            applied.binary_search(&index).expect_err("operation should not be applied yet");
         applied.insert(position, index);
         Some(Self { content, applied })
     }
@@ -174,15 +154,8 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn new(history: &'a [Operation]) -> Self {
-        let first = Configuration {
-            content: Content(None),
-            applied: Vec::new(),
-        };
-        Self {
-            history,
-            pending: BTreeSet::new(),
-            configurations: BTreeSet::from([first]),
-        }
+        let first = Configuration { content: Content(None), applied: Vec::new() };
+        Self { history, pending: BTreeSet::new(), configurations: BTreeSet::from([first]) }
     }
 
     fn invoke(&mut self, index: usize) {
@@ -198,11 +171,8 @@ impl<'a> Search<'a> {
         }
         let configurations = self.configurations_with(index);
         if configurations.is_empty() {
-            let possible: BTreeSet<Content> = self
-                .configurations
-                .iter()
-                .map(|configuration| configuration.content)
-                .collect();
+            let possible: BTreeSet<Content> =
+                self.configurations.iter().map(|configuration| configuration.content).collect();
             return Err(possible.into_iter().collect());
         }
         self.configurations = configurations;
@@ -227,10 +197,7 @@ impl<'a> Search<'a> {
                 result.insert(configuration);
                 continue;
             }
-            let pending = self
-                .pending
-                .iter()
-                .filter(|index| !configuration.has_applied(**index));
+            let pending = self.pending.iter().filter(|index| !configuration.has_applied(**index));
             let next =
                 pending.filter_map(|index| configuration.after(*index, &self.history[*index]));
             for next in next.map(|configuration| self.with_pending_reads(configuration)) {
@@ -265,15 +232,12 @@ impl<'a> Search<'a> {
     fn forget_common(&mut self) {
         let configurations = &self.configurations;
         let in_all = |index: &usize| {
-            configurations
-                .iter()
-                .all(|configuration| configuration.has_applied(*index))
+            configurations.iter().all(|configuration| configuration.has_applied(*index))
         };
         let forgotten: BTreeSet<usize> = self.pending.iter().copied().filter(in_all).collect();
         self.pending.retain(|index| !forgotten.contains(index));
         let configurations = std::mem::take(&mut self.configurations).into_iter();
-        self.configurations = configurations
-            .map(|configuration| configuration.without(&forgotten))
-            .collect();
+        self.configurations =
+            configurations.map(|configuration| configuration.without(&forgotten)).collect();
     }
 }

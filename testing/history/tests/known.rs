@@ -10,78 +10,32 @@ use text::parse;
 const GOOD: &[(&str, &[&str])] = &[
     ("an empty history", &[]),
     ("a new register is empty", &["a 0 1 get = -"]),
-    (
-        "sequential operations",
-        &[
-            "a 0 1 put 1",
-            "a 2 3 get = 1",
-            "a 4 5 put 2",
-            "b 6 7 get = 2",
-        ],
-    ),
-    (
-        "a concurrent read observes the write",
-        &["a 0 10 put 1", "b 2 4 get = 1"],
-    ),
-    (
-        "a concurrent read misses the write",
-        &["a 0 10 put 1", "b 2 4 get = -"],
-    ),
+    ("sequential operations", &["a 0 1 put 1", "a 2 3 get = 1", "a 4 5 put 2", "b 6 7 get = 2"]),
+    ("a concurrent read observes the write", &["a 0 10 put 1", "b 2 4 get = 1"]),
+    ("a concurrent read misses the write", &["a 0 10 put 1", "b 2 4 get = -"]),
     (
         "two concurrent reads, before and after the write",
         &["a 0 10 put 1", "b 2 4 get = -", "b 5 6 get = 1"],
     ),
-    (
-        "concurrent writes in reverse order",
-        &["a 0 10 put 1", "b 1 9 put 2", "c 11 12 get = 1"],
-    ),
-    (
-        "concurrent writes in invocation order",
-        &["a 0 10 put 1", "b 1 9 put 2", "c 11 12 get = 2"],
-    ),
+    ("concurrent writes in reverse order", &["a 0 10 put 1", "b 1 9 put 2", "c 11 12 get = 1"]),
+    ("concurrent writes in invocation order", &["a 0 10 put 1", "b 1 9 put 2", "c 11 12 get = 2"]),
     (
         "readers agree on the order of concurrent writes",
-        &[
-            "a 0 10 put 1",
-            "b 0 10 put 2",
-            "c 1 3 get = 2",
-            "d 4 6 get = 1",
-            "c 11 12 get = 1",
-        ],
+        &["a 0 10 put 1", "b 0 10 put 2", "c 1 3 get = 2", "d 4 6 get = 1", "c 11 12 get = 1"],
     ),
-    (
-        "operations with a shared endpoint overlap",
-        &["a 0 5 put 1", "b 5 6 get = -"],
-    ),
-    (
-        "an unknown write took effect",
-        &["a 0 ? put 1", "b 5 6 get = 1"],
-    ),
-    (
-        "an unknown write did not take effect",
-        &["a 0 ? put 1", "b 5 6 get = -"],
-    ),
+    ("operations with a shared endpoint overlap", &["a 0 5 put 1", "b 5 6 get = -"]),
+    ("an unknown write took effect", &["a 0 ? put 1", "b 5 6 get = 1"]),
+    ("an unknown write did not take effect", &["a 0 ? put 1", "b 5 6 get = -"]),
     (
         "an unknown write took effect late",
-        &[
-            "a 0 ? put 1",
-            "b 5 6 get = -",
-            "b 7 8 put 2",
-            "b 9 10 get = 1",
-        ],
+        &["a 0 ? put 1", "b 5 6 get = -", "b 7 8 put 2", "b 9 10 get = 1"],
     ),
     (
         "an unknown write was overwritten before any read",
         &["a 0 ? put 1", "b 1 2 put 2", "b 3 4 get = 2"],
     ),
-    (
-        "an unknown read has no effect",
-        &["a 0 1 put 1", "b 2 ? get", "b 3 4 get = 1"],
-    ),
-    (
-        "a successful swap",
-        &["a 0 1 put 1", "b 2 3 swap 1 2 = 1", "a 4 5 get = 2"],
-    ),
+    ("an unknown read has no effect", &["a 0 1 put 1", "b 2 ? get", "b 3 4 get = 1"]),
+    ("a successful swap", &["a 0 1 put 1", "b 2 3 swap 1 2 = 1", "a 4 5 get = 2"]),
     (
         "a failed swap returns the current value",
         &["a 0 1 put 1", "b 2 3 swap 7 2 = 1", "a 4 5 get = 1"],
@@ -90,72 +44,35 @@ const GOOD: &[(&str, &[&str])] = &[
         "one of two concurrent swaps succeeds",
         &["a 0 1 put 1", "a 2 9 swap 1 2 = 1", "b 2 9 swap 1 3 = 2"],
     ),
-    (
-        "a swap creates the first value",
-        &["a 0 1 swap - 1 = -", "a 2 3 get = 1"],
-    ),
+    ("a swap creates the first value", &["a 0 1 swap - 1 = -", "a 2 3 get = 1"]),
     (
         "a put returns the previous value",
         &["a 0 9 put 1 = 2", "b 0 9 put 2 = -", "a 10 11 get = 1"],
     ),
     (
         "an unknown swap is only observed through another unknown swap",
-        &[
-            "a 0 1 put 1",
-            "a 2 ? swap 1 2",
-            "b 3 ? swap 2 3",
-            "c 9 10 get = 3",
-        ],
+        &["a 0 1 put 1", "a 2 ? swap 1 2", "b 3 ? swap 2 3", "c 9 10 get = 3"],
     ),
     (
         "an unknown write is observed and later overwritten",
-        &[
-            "a 0 ? put 1",
-            "b 1 2 get = 1",
-            "b 3 4 put 2",
-            "b 5 6 get = 2",
-            "b 7 8 get = 2",
-        ],
+        &["a 0 ? put 1", "b 1 2 get = 1", "b 3 4 put 2", "b 5 6 get = 2", "b 7 8 get = 2"],
     ),
     (
         "a write takes effect in all configurations before it completes",
-        &[
-            "a 0 20 put 1",
-            "b 1 2 get = 1",
-            "b 3 4 put 2",
-            "b 21 22 get = 2",
-        ],
+        &["a 0 20 put 1", "b 1 2 get = 1", "b 3 4 put 2", "b 21 22 get = 2"],
     ),
 ];
 
 /// Each invalid history is followed by the index of the row that cannot be explained.
 const BAD: &[(&str, &[&str], usize)] = &[
     ("a value that was never written", &["a 0 1 get = 1"], 0),
-    (
-        "a stale read",
-        &["a 0 1 put 1", "a 2 3 put 2", "b 4 5 get = 1"],
-        2,
-    ),
+    ("a stale read", &["a 0 1 put 1", "a 2 3 put 2", "b 4 5 get = 1"], 2),
     ("a lost write", &["a 0 1 put 1", "b 2 3 get = -"], 1),
-    (
-        "a read of a future write",
-        &["a 0 1 get = 1", "b 2 3 put 1"],
-        0,
-    ),
-    (
-        "non-monotonic reads",
-        &["a 0 10 put 1", "b 1 2 get = 1", "c 3 4 get = -"],
-        2,
-    ),
+    ("a read of a future write", &["a 0 1 get = 1", "b 2 3 put 1"], 0),
+    ("non-monotonic reads", &["a 0 10 put 1", "b 1 2 get = 1", "c 3 4 get = -"], 2),
     (
         "readers disagree on the order of concurrent writes",
-        &[
-            "a 0 10 put 1",
-            "b 0 10 put 2",
-            "c 1 2 get = 1",
-            "d 3 4 get = 2",
-            "c 5 6 get = 1",
-        ],
+        &["a 0 10 put 1", "b 0 10 put 2", "c 1 2 get = 1", "d 3 4 get = 2", "c 5 6 get = 1"],
         4,
     ),
     (
@@ -165,19 +82,10 @@ const BAD: &[(&str, &[&str], usize)] = &[
     ),
     (
         "an unknown write takes effect twice",
-        &[
-            "a 0 ? put 1",
-            "b 1 2 get = 1",
-            "b 3 4 put 2",
-            "b 5 6 get = 1",
-        ],
+        &["a 0 ? put 1", "b 1 2 get = 1", "b 3 4 put 2", "b 5 6 get = 1"],
         3,
     ),
-    (
-        "an unknown write is observed before its invocation",
-        &["b 1 2 get = 1", "a 3 ? put 1"],
-        0,
-    ),
+    ("an unknown write is observed before its invocation", &["b 1 2 get = 1", "a 3 ? put 1"], 0),
     (
         "two swaps from the same value",
         &["a 0 1 put 1", "a 2 3 swap 1 2 = 1", "b 4 5 swap 1 3 = 1"],
@@ -188,29 +96,12 @@ const BAD: &[(&str, &[&str], usize)] = &[
         &["a 0 1 put 1", "a 2 9 swap 1 2 = 1", "b 2 9 swap 1 3 = 1"],
         2,
     ),
-    (
-        "a failed swap takes effect",
-        &["a 0 1 put 1", "b 2 3 swap 7 2 = 1", "a 4 5 get = 2"],
-        2,
-    ),
-    (
-        "a successful swap has no effect",
-        &["a 0 1 put 1", "b 2 3 swap 1 2 = 1", "a 4 5 get = 1"],
-        2,
-    ),
-    (
-        "two puts replace the same value",
-        &["a 0 9 put 1 = -", "b 0 9 put 2 = -"],
-        1,
-    ),
+    ("a failed swap takes effect", &["a 0 1 put 1", "b 2 3 swap 7 2 = 1", "a 4 5 get = 2"], 2),
+    ("a successful swap has no effect", &["a 0 1 put 1", "b 2 3 swap 1 2 = 1", "a 4 5 get = 1"], 2),
+    ("two puts replace the same value", &["a 0 9 put 1 = -", "b 0 9 put 2 = -"], 1),
     (
         "an observed unknown swap is reverted",
-        &[
-            "a 0 1 put 1",
-            "a 2 ? swap 1 2",
-            "c 3 4 get = 2",
-            "c 5 6 get = 1",
-        ],
+        &["a 0 1 put 1", "a 2 ? swap 1 2", "c 3 4 get = 2", "c 5 6 get = 1"],
         3,
     ),
 ];
@@ -236,11 +127,7 @@ fn bad_histories_are_rejected_at_the_right_operation() {
 
 #[test]
 fn violation_shows_the_history_and_possible_values() {
-    let stale = parse(&[
-        "1 0 1000000 put 1",
-        "1 2000000 ? put 2",
-        "2 4000000 5500000 get = -",
-    ]);
+    let stale = parse(&["1 0 1000000 put 1", "1 2000000 ? put 2", "2 4000000 5500000 get = -"]);
     let violation = check(stale).expect_err("lost write should be detected");
     let expected = "\
         the history of \"k\" is not linearizable: when the marked operation ended, \
@@ -249,11 +136,8 @@ fn violation_shows_the_history_and_possible_values() {
            2.000 to ?            client 1: put 2
 >>>        4.000 to 5.500        client 2: get, found nothing
 ";
-    let lines = |text: &str| {
-        text.lines()
-            .map(|line| line.trim_end().to_owned())
-            .collect::<Vec<_>>()
-    };
+    let lines =
+        |text: &str| text.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>();
     assert_eq!(lines(&violation.to_string()), lines(expected));
 }
 

@@ -12,11 +12,7 @@ fn checker_agrees_with_brute_force() {
         let history = random_history(&mut Rng::with_seed(seed));
         let expected = any_order_explains(&history, Content(None), &mut Vec::new());
         let found = check(history.clone());
-        assert_eq!(
-            found.is_ok(),
-            expected,
-            "seed {seed}: {history:#?} {found:?}"
-        );
+        assert_eq!(found.is_ok(), expected, "seed {seed}: {history:#?} {found:?}");
         rejected += u64::from(found.is_err());
     }
     let min = HISTORIES / 10;
@@ -30,13 +26,8 @@ fn checker_agrees_with_brute_force() {
 /// Tries every order of the operations. Each operation must come after all operations that
 /// completed before it was invoked. An operation with an unknown outcome may be omitted.
 fn any_order_explains(history: &[Operation], content: Content, done: &mut Vec<usize>) -> bool {
-    let remaining: Vec<usize> = (0..history.len())
-        .filter(|index| !done.contains(index))
-        .collect();
-    if remaining
-        .iter()
-        .all(|index| history[*index].completed_at.is_none())
-    {
+    let remaining: Vec<usize> = (0..history.len()).filter(|index| !done.contains(index)).collect();
+    if remaining.iter().all(|index| history[*index].completed_at.is_none()) {
         return true;
     }
     remaining.iter().any(|&next| {
@@ -74,9 +65,7 @@ fn step(operation: &Operation, content: Content) -> Option<Content> {
 /// operations overlap, some write the same value, and some have an unknown outcome.
 fn random_history(random: &mut Rng) -> Vec<Operation> {
     let count = random.u64(1..=6);
-    (0..count)
-        .map(|client| random_operation(random, client))
-        .collect()
+    (0..count).map(|client| random_operation(random, client)).collect()
 }
 
 fn random_operation(random: &mut Rng, client: u64) -> Operation {
@@ -84,10 +73,7 @@ fn random_operation(random: &mut Rng, client: u64) -> Operation {
     let call = match random.u64(..3) {
         0 => Call::Get,
         1 => Call::Put { value },
-        _ => Call::CompareAndSwap {
-            expected: random_content(random),
-            value,
-        },
+        _ => Call::CompareAndSwap { expected: random_content(random), value },
     };
     let invoked_at = random.u64(..12);
     let has_completed = random.u64(..4) > 0;

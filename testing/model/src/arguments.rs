@@ -78,11 +78,7 @@ impl Arguments {
     }
 
     fn bounds_of(&self, setting: Setting) -> Vec<Bounds> {
-        if self.quick {
-            setting.small()
-        } else {
-            setting.large()
-        }
+        if self.quick { setting.small() } else { setting.large() }
     }
 
     fn with_overrides(&self, bounds: Bounds) -> Bounds {

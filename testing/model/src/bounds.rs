@@ -82,9 +82,8 @@ impl fmt::Display for Bounds {
             ("slips", self.slips),
         ];
         let allowed = counts.iter().filter(|(_, count)| *count > 0);
-        let allowed: Vec<String> = allowed
-            .map(|(event, count)| format!("{event} {count}"))
-            .collect();
+        let allowed: Vec<String> =
+            allowed.map(|(event, count)| format!("{event} {count}")).collect();
         f.write_str(&allowed.join(", "))
     }
 }
@@ -159,23 +158,18 @@ impl Setting {
                 NONE.proposals(1).crashes(1).duplicates(1),
                 NONE.proposals(1).timeouts(1),
             ],
-            Self::Members => vec![
-                NONE.changes(1),
-                NONE.changes(1).crashes(1),
-                NONE.changes(1).compactions(1),
-            ],
+            Self::Members => {
+                vec![NONE.changes(1), NONE.changes(1).crashes(1), NONE.changes(1).compactions(1)]
+            }
             Self::Reads => vec![
                 NONE.reads(1).proposals(1),
                 NONE.reads(1).crashes(1),
                 NONE.reads(1).timeouts(1),
             ],
             Self::Directories => vec![NONE.crashes(1)],
-            Self::Wiped => vec![
-                NONE.crashes(1),
-                NONE.wipes(1),
-                NONE.stragglers(1),
-                NONE.proposals(1),
-            ],
+            Self::Wiped => {
+                vec![NONE.crashes(1), NONE.wipes(1), NONE.stragglers(1), NONE.proposals(1)]
+            }
             Self::Leases => vec![NONE.reads(1).timeouts(1).slips(1)],
             Self::Snapshots => vec![
                 NONE.compactions(1).heartbeats(1),
@@ -228,10 +222,7 @@ impl Setting {
                     drift: Duration::from_nanos(1),
                 }),
             },
-            _ => SharedConfig {
-                timing: timing(1, 2),
-                leases: None,
-            },
+            _ => SharedConfig { timing: timing(1, 2), leases: None },
         }
     }
 
@@ -249,10 +240,8 @@ impl Setting {
                 (Self::Members, 3) | (Self::Directories, 2) => Role::Learner,
                 _ => Role::Voter,
             };
-            let replacement = Replacement {
-                directory_id: directory_id(ReplicaId(3)),
-                is_promoted: false,
-            };
+            let replacement =
+                Replacement { directory_id: directory_id(ReplicaId(3)), is_promoted: false };
             Member {
                 replacement: ((self, id) == (Self::Directories, 2)).then_some(replacement),
                 directory_id: Some(directory_id(ReplicaId(id))),
@@ -276,10 +265,7 @@ impl Setting {
         match self {
             Self::Members => vec![
                 vec![Change::SetRole(three, Role::Voter)],
-                vec![
-                    Change::SetRole(three, Role::Voter),
-                    Change::SetRole(two, Role::Learner),
-                ],
+                vec![Change::SetRole(three, Role::Voter), Change::SetRole(two, Role::Learner)],
                 vec![Change::Remove(one)],
             ],
             _ => Vec::new(),

@@ -18,10 +18,7 @@ impl Disk {
     pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
             hard_state: HardState::default(),
-            base: SnapshotMeta {
-                membership: initial_members,
-                ..SnapshotMeta::default()
-            },
+            base: SnapshotMeta { membership: initial_members, ..SnapshotMeta::default() },
             entries: Vec::new(),
         }
     }

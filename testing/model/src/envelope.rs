@@ -42,11 +42,7 @@ impl Envelope {
         }
         let digest = hasher.finish();
         let message = Arc::new(message);
-        Self {
-            message,
-            digest,
-            sent_at,
-        }
+        Self { message, digest, sent_at }
     }
 
     pub(crate) fn message(&self) -> &Message {
@@ -84,13 +80,7 @@ impl Eq for Envelope {}
 
 impl fmt::Debug for Envelope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Message {
-            from,
-            to,
-            term,
-            body,
-            ..
-        } = &*self.message;
+        let Message { from, to, term, body, .. } = &*self.message;
         let from = from.directory_id;
         let to = to.directory_id;
         write!(f, "{from} -> {to} in term {term}: {body:?}")

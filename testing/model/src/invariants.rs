@@ -88,40 +88,26 @@ impl History {
     }
 
     pub(crate) fn committed_terms(&self) -> usize {
-        let terms: BTreeSet<u64> = self
-            .committed
-            .iter()
-            .map(|commit| commit.entry.position.term)
-            .collect();
+        let terms: BTreeSet<u64> =
+            self.committed.iter().map(|commit| commit.entry.position.term).collect();
         terms.len()
     }
 
     pub(crate) fn has_change(&self) -> bool {
-        let newest = self
-            .committed
-            .iter()
-            .rev()
-            .find_map(|commit| commit.entry.membership());
+        let newest = self.committed.iter().rev().find_map(|commit| commit.entry.membership());
         newest.is_some_and(|newest| newest.version > 2 && !newest.is_joint())
     }
 
     /// Resets the progress of a replica that crashed. The replica restarts from its snapshot at
     /// index `saved`.
     pub(crate) fn record_crash(&mut self, id: ReplicaId, saved: u64) {
-        self.progress.insert(
-            id,
-            Progress {
-                applied: saved,
-                committed: 0,
-            },
-        );
+        self.progress.insert(id, Progress { applied: saved, committed: 0 });
         self.reads.record_crash(id);
     }
 
     /// Records that a client requested a read.
     pub(crate) fn record_read(&mut self, ticket: u64, at: ReplicaId) {
-        self.reads
-            .record_request(ticket, at, self.committed.len() as u64);
+        self.reads.record_request(ticket, at, self.committed.len() as u64);
     }
 
     /// Checks all invariants after a step of `replica`.
@@ -160,10 +146,7 @@ impl History {
         let leader = (replica.id(), raft.config().process);
         let first = *self.leaders.entry(raft.term()).or_insert(leader);
         ensure(first == leader, Invariant::ElectionSafety)?;
-        let earlier = self
-            .committed
-            .iter()
-            .filter(|commit| commit.committed_in < raft.term());
+        let earlier = self.committed.iter().filter(|commit| commit.committed_in < raft.term());
         let mut earlier = earlier.map(|commit| commit.entry.position);
         let base_index = raft.base().index;
         let has = |position: LogId| {
@@ -186,16 +169,10 @@ impl History {
                 continue;
             }
             let term = raft.term_at(index);
-            let entry = replica
-                .with_pending
-                .entry(index)
-                .ok_or(Invariant::Committed)?;
+            let entry = replica.with_pending.entry(index).ok_or(Invariant::Committed)?;
             ensure(term == Some(entry.position.term), Invariant::Committed)?;
             let Some(commit) = self.committed.get_mut(index as usize - 1) else {
-                self.committed.push(Commit {
-                    entry: entry.clone(),
-                    committed_in: raft.term(),
-                });
+                self.committed.push(Commit { entry: entry.clone(), committed_in: raft.term() });
                 new.push(entry.position);
                 continue;
             };
@@ -220,10 +197,7 @@ impl History {
         let prefix = prefix.ok_or(Invariant::Snapshots)?;
         let last = prefix.last().map(|commit| commit.entry.position);
         ensure(last == Some(base.position), Invariant::Snapshots)?;
-        let newest = prefix
-            .iter()
-            .rev()
-            .find_map(|commit| commit.entry.membership());
+        let newest = prefix.iter().rev().find_map(|commit| commit.entry.membership());
         let is_same = newest.is_none_or(|newest| newest == base.membership);
         ensure(is_same, Invariant::Snapshots)
     }
@@ -265,14 +239,9 @@ fn check_log_matching(one: &Disk, other: &Disk) -> Result<(), Invariant> {
     let last = one.last().index.min(other.last().index);
     let both = (first..=last).filter_map(|index| Some((one.entry(index)?, other.entry(index)?)));
     let both: Vec<(&Entry, &Entry)> = both.collect();
-    let last_same = both
-        .iter()
-        .rposition(|(one, other)| one.position == other.position);
+    let last_same = both.iter().rposition(|(one, other)| one.position == other.position);
     let mut before = both.iter().take(last_same.map_or(0, |last| last + 1));
-    ensure(
-        before.all(|(one, other)| one == other),
-        Invariant::LogMatching,
-    )
+    ensure(before.all(|(one, other)| one == other), Invariant::LogMatching)
 }
 
 /// Checks that the entry is on the disks of a majority of the voters, using the membership of the
@@ -296,10 +265,7 @@ fn is_electable<'a>(
     disks: impl Iterator<Item = (MemberId, &'a Disk)> + Clone,
 ) -> bool {
     let members = disk.membership();
-    let grants = |voter| {
-        disks
-            .clone()
-            .any(|(id, other)| id == voter && disk.last() >= other.last())
-    };
+    let grants =
+        |voter| disks.clone().any(|(id, other)| id == voter && disk.last() >= other.last());
     is_voter(&members, id) && has_quorum(&members, grants)
 }

@@ -14,11 +14,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // A panic in the core is reported as a violated invariant.
     std::panic::set_hook(Box::new(|_| {}));
-    if explore(&arguments) {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    if explore(&arguments) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Explores all settings until an invariant is violated. Returns whether all invariants hold and,

@@ -92,11 +92,7 @@ impl Cluster {
             }
         }
         let [two, three] = [two, three].map(|id| &state.replica(id).raft);
-        assert_eq!(
-            two.commit_index(),
-            2,
-            "replica 2 should have committed its first entry"
-        );
+        assert_eq!(two.commit_index(), 2, "replica 2 should have committed its first entry");
         assert_eq!(two.last(), three.last(), "replica 3 should have that entry");
         state
     }
@@ -137,9 +133,7 @@ impl Cluster {
                 Action::Deliver(envelope) => envelope.link().1 == two,
                 _ => false,
             };
-            let next = syncs(&state)
-                .chain(deliveries(&state))
-                .find(|action| !is_for_two(action));
+            let next = syncs(&state).chain(deliveries(&state)).find(|action| !is_for_two(action));
             state = self.after(&state, next.expect("command should be committed"));
         }
         state.budget.wipes = 1;
@@ -174,8 +168,7 @@ impl Cluster {
     }
 
     fn after(&self, state: &State, action: Action) -> State {
-        self.try_action(state, &action)
-            .expect("action should change the state")
+        self.try_action(state, &action).expect("action should change the state")
     }
 
     pub(crate) fn leaders_at_start(&self) -> usize {
@@ -245,9 +238,7 @@ impl Cluster {
                 state.budget.slips = 0;
             }
             Action::Sync(id) => {
-                state.step(*id, |replica| {
-                    replica.sync().expect("a write should be pending")
-                });
+                state.step(*id, |replica| replica.sync().expect("a write should be pending"));
             }
             Action::Crash(id) => {
                 state.budget.crashes -= 1;
@@ -361,9 +352,7 @@ fn deliveries(state: &State) -> impl Iterator<Item = Action> {
 }
 
 fn syncs(state: &State) -> impl Iterator<Item = Action> {
-    let syncing = IDS
-        .into_iter()
-        .filter(|id| state.replica(*id).has_pending_writes());
+    let syncing = IDS.into_iter().filter(|id| state.replica(*id).has_pending_writes());
     syncing.map(Action::Sync)
 }
 
@@ -398,10 +387,7 @@ impl Model for Cluster {
             _ => vec![self.after_election()],
         };
         let budget = self.bounds;
-        states
-            .into_iter()
-            .map(|state| State { budget, ..state })
-            .collect()
+        states.into_iter().map(|state| State { budget, ..state }).collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {

@@ -48,10 +48,7 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
             state.history.has_installed
         }),
         Property::sometimes("a wiped voter is replaced", |_, state: &State| {
-            state
-                .replicas
-                .iter()
-                .any(|(replica, _)| replica.has_replaced_a_voter())
+            state.replicas.iter().any(|(replica, _)| replica.has_replaced_a_voter())
         }),
     ];
     invariants.into_iter().chain(reached).collect()
@@ -60,9 +57,7 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
 /// Returns the property that the invariant with this number holds.
 fn invariant<const NUMBER: usize>() -> Property<Cluster> {
     let (_, name) = Invariant::ALL[NUMBER];
-    Property::always(name, |_, state: &State| {
-        state.violation != Some(Invariant::ALL[NUMBER].0)
-    })
+    Property::always(name, |_, state: &State| state.violation != Some(Invariant::ALL[NUMBER].0))
 }
 
 /// Returns whether the property with this name is an invariant.
@@ -74,8 +69,7 @@ pub(crate) fn is_invariant(name: &str) -> bool {
 
 /// Returns the names of the situations that a search through all settings must reach.
 pub fn must_be_reached() -> Vec<&'static str> {
-    let selected = properties()
-        .into_iter()
-        .filter(|property| property.expectation == Expectation::Sometimes);
+    let selected =
+        properties().into_iter().filter(|property| property.expectation == Expectation::Sometimes);
     selected.map(|property| property.name).collect()
 }

@@ -76,11 +76,7 @@ impl Replica {
         initial_members: Membership,
         shared_config: SharedConfig,
     ) -> Self {
-        let identity = Identity {
-            cluster: 1,
-            replica: id,
-            directory_id: directory_id(host),
-        };
+        let identity = Identity { cluster: 1, replica: id, directory_id: directory_id(host) };
         let config = Config {
             timing: shared_config.timing,
             leases: shared_config.leases,
@@ -157,10 +153,8 @@ impl Replica {
         let outputs = self.raft.outputs(at(self.clock));
         let messages = outputs.messages.into_iter().map(|message| *message);
         effects.messages.extend(messages);
-        let confirmed = outputs
-            .reads
-            .into_iter()
-            .filter_map(|(ticket, index)| Some((ticket, index.ok()?)));
+        let confirmed =
+            outputs.reads.into_iter().filter_map(|(ticket, index)| Some((ticket, index.ok()?)));
         effects.reads.extend(confirmed);
         if let Some(write) = outputs.write {
             self.with_pending.persist(&write);
@@ -173,10 +167,7 @@ impl Replica {
             inputs.push(Input::SnapshotStored(chunk.base));
         }
         if let Some(base) = outputs.install {
-            assert_eq!(
-                base, self.saved.meta,
-                "the last stored snapshot should be installed"
-            );
+            assert_eq!(base, self.saved.meta, "the last stored snapshot should be installed");
             self.machine = self.saved.clone();
             effects.installed = Some(self.saved.clone());
             let index = base.position.index;
@@ -192,9 +183,7 @@ impl Replica {
         let followers = self.raft.followers();
         let needs = followers.filter_map(|follower| Some((follower.id, follower.needs_snapshot?)));
         let needs: BTreeMap<MemberId, u64> = needs.collect();
-        let new = needs
-            .iter()
-            .filter(|(to, index)| self.snapshots_sent.get(to) != Some(index));
+        let new = needs.iter().filter(|(to, index)| self.snapshots_sent.get(to) != Some(index));
         let snapshot = |to| {
             let chunk = Body::InstallSnapshot(self.machine.chunk().into());
             *self.raft.message(to, chunk)
@@ -249,9 +238,7 @@ impl Replica {
 
     /// Adds the new directory of a wiped member. Returns `None` if the core rejects the change.
     pub(crate) fn claim(&mut self, id: MemberId) -> Option<Effects> {
-        self.raft
-            .change_membership(at(self.clock), Change::Claim(id))
-            .ok()?;
+        self.raft.change_membership(at(self.clock), Change::Claim(id)).ok()?;
         Some(self.step(Input::HasDiskSpace(true)))
     }
 
@@ -315,8 +302,5 @@ impl Replica {
 }
 
 fn at(clock: u64) -> Now {
-    Now {
-        monotonic: clock,
-        wall: 0,
-    }
+    Now { monotonic: clock, wall: 0 }
 }

@@ -34,15 +34,10 @@ pub fn search(cluster: Cluster, threads: usize, timeout: Duration) -> Search {
     let checker = checker.finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.spawn_bfs().join();
     let elapsed = started_at.elapsed();
-    let seen = checker
-        .discoveries()
-        .into_iter()
-        .map(|(name, path)| (name, path.into_actions()));
+    let seen = checker.discoveries().into_iter().map(|(name, path)| (name, path.into_actions()));
     let (violation, reached): (Vec<_>, Vec<_>) = seen.partition(|(name, _)| is_invariant(name));
     // Several threads may each find a violation, so report the shortest path.
-    let violation = violation
-        .into_iter()
-        .min_by_key(|(name, path)| (path.len(), *name));
+    let violation = violation.into_iter().min_by_key(|(name, path)| (path.len(), *name));
     let mut reached: Vec<&str> = reached.into_iter().map(|(name, _)| name).collect();
     reached.sort_unstable();
     Search {

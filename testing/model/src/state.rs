@@ -40,20 +40,14 @@ impl State {
 
     /// Returns the oldest message of each link.
     pub(crate) fn next_deliveries(&self) -> impl Iterator<Item = &Envelope> {
-        let links = self
-            .in_transit
-            .chunk_by(|one, other| one.link() == other.link());
+        let links = self.in_transit.chunk_by(|one, other| one.link() == other.link());
         links.filter_map(|link| link.first())
     }
 
     /// Removes a message from its link.
     pub(crate) fn dequeue(&mut self, envelope: &Envelope) {
-        let offset = self
-            .in_transit
-            .iter()
-            .position(|other| other.link() == envelope.link());
-        self.in_transit
-            .remove(offset.expect("message should be on its link"));
+        let offset = self.in_transit.iter().position(|other| other.link() == envelope.link());
+        self.in_transit.remove(offset.expect("message should be on its link"));
     }
 
     /// Drops all messages from and to this replica.
@@ -103,12 +97,6 @@ impl Hash for State {
         let (replicas, in_transit) = self.key();
         replicas.for_each(|fingerprint| fingerprint.hash(state));
         in_transit.for_each(|key| key.hash(state));
-        (
-            self.delayed.len(),
-            &self.history,
-            self.budget,
-            self.violation,
-        )
-            .hash(state);
+        (self.delayed.len(), &self.history, self.budget, self.violation).hash(state);
     }
 }

@@ -19,10 +19,7 @@ pub(crate) struct StateMachine {
 impl StateMachine {
     pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
-            meta: SnapshotMeta {
-                membership: initial_members,
-                ..SnapshotMeta::default()
-            },
+            meta: SnapshotMeta { membership: initial_members, ..SnapshotMeta::default() },
             digest: 0,
         }
     }
@@ -50,12 +47,7 @@ impl StateMachine {
     }
 
     pub(crate) fn from_chunk(chunk: &InstallSnapshot) -> Self {
-        let digest = chunk.data[..]
-            .try_into()
-            .expect("chunk should contain a digest");
-        Self {
-            meta: chunk.base.clone(),
-            digest: u64::from_le_bytes(digest),
-        }
+        let digest = chunk.data[..].try_into().expect("chunk should contain a digest");
+        Self { meta: chunk.base.clone(), digest: u64::from_le_bytes(digest) }
     }
 }

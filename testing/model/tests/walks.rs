@@ -6,10 +6,7 @@ use littleraft_model::{Bounds, Cluster, Search, Setting, search};
 
 /// Explores the setting with the small bounds at index `number`.
 fn explore(setting: Setting, number: usize) -> Search {
-    let cluster = Cluster {
-        setting,
-        bounds: setting.small()[number],
-    };
+    let cluster = Cluster { setting, bounds: setting.small()[number] };
     search(cluster, 1, Duration::from_secs(300))
 }
 
@@ -44,10 +41,7 @@ fn lease_read_is_stale_only_beyond_the_drift_bound() {
     let explore = |slips| {
         let cluster = Cluster {
             setting: Setting::Leases,
-            bounds: Bounds {
-                slips,
-                ..Setting::Leases.small()[0]
-            },
+            bounds: Bounds { slips, ..Setting::Leases.small()[0] },
         };
         search(cluster, 1, Duration::from_secs(300))
     };

@@ -16,11 +16,7 @@ impl World {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
         self.syncs_automatically = words.option("sync") == Some("auto");
         let witnesses = words.option("witnesses").unwrap_or_default();
-        let is_witness = |id: u64| {
-            witnesses
-                .split(',')
-                .any(|witness| witness == id.to_string())
-        };
+        let is_witness = |id: u64| witnesses.split(',').any(|witness| witness == id.to_string());
         let initial_members = ids.iter().map(|&id| Member {
             directory_id: Some(first_directory(id).directory_id),
             witness: is_witness(id),
@@ -55,10 +51,9 @@ impl World {
             config.max_uncommitted_bytes =
                 limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
             config.witness = is_witness(id);
-            config.leases = words.option("lease").map(|longest| Leases {
-                longest: time(longest),
-                drift: Duration::ZERO,
-            });
+            config.leases = words
+                .option("lease")
+                .map(|longest| Leases { longest: time(longest), drift: Duration::ZERO });
             let mut disk = Disk::default();
             if id == ids[0] {
                 disk.base = first.clone();
@@ -68,10 +63,7 @@ impl World {
             if leader.is_some() {
                 // The election will increment the term, and the new leader will append an entry.
                 disk.hard_state.current_term -= 1;
-                let own = disk
-                    .entries
-                    .pop()
-                    .expect("log should end with the leader's entry");
+                let own = disk.entries.pop().expect("log should end with the leader's entry");
                 assert_eq!(
                     own.position.term,
                     disk.hard_state.current_term + 1,
@@ -117,11 +109,7 @@ impl World {
     /// Starts a host with an empty data directory, which waits until the cluster lists it.
     pub(crate) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
-        let any = self
-            .hosts
-            .values()
-            .next()
-            .expect("cluster should exist before `join`");
+        let any = self.hosts.values().next().expect("cluster should exist before `join`");
         let member = match words.words.get(3) {
             Some(directory_id) => MemberId::new(id, number(directory_id)),
             None => first_directory(id),
@@ -167,13 +155,9 @@ fn set_disk(disk: &mut Disk, words: &Words<'_>) {
     }
     let last = disk.last();
     disk.hard_state = HardState {
-        current_term: words
-            .number("term")
-            .unwrap_or(last.term.max(disk.hard_state.current_term)),
+        current_term: words.number("term").unwrap_or(last.term.max(disk.hard_state.current_term)),
         voted_for: words.number("vote").map(first_directory),
-        commit_index: words
-            .number("committed")
-            .unwrap_or(disk.hard_state.commit_index),
+        commit_index: words.number("committed").unwrap_or(disk.hard_state.commit_index),
         ..disk.hard_state
     };
 }

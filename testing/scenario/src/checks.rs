@@ -30,10 +30,7 @@ impl Property {
     /// Returns whether this is one of Raft's guarantees. The other properties are means to achieve
     /// them, and their violation does harm only if further faults follow.
     pub fn is_guarantee(self) -> bool {
-        !matches!(
-            self,
-            Self::Persistence | Self::Durability | Self::LatestMembership
-        )
+        !matches!(self, Self::Persistence | Self::Durability | Self::LatestMembership)
     }
 }
 

@@ -157,10 +157,7 @@ impl World {
             "timing" => {
                 let heartbeat = time(words.word(2));
                 let election = time(words.word(3));
-                let timing = Timing {
-                    heartbeat,
-                    election,
-                };
+                let timing = Timing { heartbeat, election };
                 self.step(id(1), Input::SetTiming(timing));
             }
             "reading" => self.host(id(1)).is_log_unreadable = words.word(2) == "fails",
@@ -248,10 +245,7 @@ impl World {
                 self.unmounted.insert(id(1), host);
             }
             "mount" => {
-                let host = self
-                    .unmounted
-                    .remove(&id(1))
-                    .expect("replica should be unmounted");
+                let host = self.unmounted.remove(&id(1)).expect("replica should be unmounted");
                 self.hosts.insert(id(1), host);
                 self.host(id(1)).crash();
             }
@@ -286,9 +280,7 @@ impl World {
         let raft = host.raft.as_mut().expect("replica should be running");
         if let Err(rejection) = raft.change_membership(now, Change::Claim(joiner)) {
             let joiner = transcript::member(joiner);
-            self.print(format!(
-                "{leader} rejects the claim of {joiner}: {rejection:?}"
-            ));
+            self.print(format!("{leader} rejects the claim of {joiner}: {rejection:?}"));
         }
         self.drain(leader);
     }
@@ -314,11 +306,8 @@ impl World {
         let ticket = self.ticket(&format!("{text:?}"));
         let length = words.number("bytes").unwrap_or_default() as usize;
         let payload = Bytes::from(format!("{text:.<length$}"));
-        let ticket_of = |text| {
-            self.tickets
-                .iter()
-                .position(|ticket| *ticket == format!("{text:?}"))
-        };
+        let ticket_of =
+            |text| self.tickets.iter().position(|ticket| *ticket == format!("{text:?}"));
         let after = words.option("after").and_then(ticket_of);
         let proposal = Proposal {
             after: after.map_or(0, |ticket| self.number(words, ticket as u64)),
@@ -357,15 +346,11 @@ impl World {
 
     fn change_input(&mut self, words: &Words<'_>) -> Input {
         let directory_of = |id| Some(self.hosts.get(&id)?.config.id.directory_id);
-        let changes: Vec<Change> = words.words[2..]
-            .iter()
-            .map(|word| change(word, directory_of))
-            .collect();
+        let changes: Vec<Change> =
+            words.words[2..].iter().map(|word| change(word, directory_of)).collect();
         let ticket = self.ticket(&words.words[2..].join(" "));
-        let proposal = Proposal {
-            members_version: words.number("expecting"),
-            ..Proposal::changes(&changes)
-        };
+        let proposal =
+            Proposal { members_version: words.number("expecting"), ..Proposal::changes(&changes) };
         let number = self.number(words, ticket);
         Input::Propose { number, proposal }
     }
@@ -414,9 +399,7 @@ impl World {
             None => (words.id(1), self.hosts.keys().copied().collect()),
         };
         let others = others.into_iter().filter(|other| *other != id);
-        others
-            .flat_map(|other| [(id, other), (other, id)])
-            .collect()
+        others.flat_map(|other| [(id, other), (other, id)]).collect()
     }
 
     /// Fires a replica's election timer. The other clocks advance so that leader stickiness no
@@ -477,9 +460,7 @@ impl World {
             let until = |id: &u64| {
                 let host = &self.hosts[id];
                 let deadline = host.raft.as_ref().and_then(|raft| raft.deadline());
-                deadline.map_or(remaining + 1, |deadline| {
-                    deadline.saturating_sub(host.clock)
-                })
+                deadline.map_or(remaining + 1, |deadline| deadline.saturating_sub(host.clock))
             };
             let next = ids.iter().map(|id| (until(id), *id)).min();
             let (wait, first) = next.expect("cluster should not be empty");
@@ -501,11 +482,7 @@ impl World {
         for id in ids {
             let host = &self.hosts[&id];
             let Some(raft) = &host.raft else {
-                let state = if host.is_joining {
-                    "is joining"
-                } else {
-                    "crashed"
-                };
+                let state = if host.is_joining { "is joining" } else { "crashed" };
                 self.print(format!("{id} {state}"));
                 continue;
             };

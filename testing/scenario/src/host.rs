@@ -178,10 +178,7 @@ impl Host {
     }
 
     pub fn now(&self) -> Now {
-        Now {
-            monotonic: self.clock,
-            wall: 1_000_000_000 + self.clock,
-        }
+        Now { monotonic: self.clock, wall: 1_000_000_000 + self.clock }
     }
 
     pub fn raft(&self) -> &Raft {
@@ -245,16 +242,13 @@ impl Host {
         let timeout = self.config.timing.election.as_nanos() as u64;
         let followers: Vec<Follower> = self.raft().followers().collect();
         let needs_snapshot = |id: &MemberId| {
-            let mut lagging = followers
-                .iter()
-                .filter(|follower| follower.needs_snapshot.is_some());
+            let mut lagging = followers.iter().filter(|follower| follower.needs_snapshot.is_some());
             lagging.any(|follower| follower.id == *id)
         };
         self.snapshots_sent.retain(|id, _| needs_snapshot(id));
         let mut due = Vec::new();
-        for (id, index) in followers
-            .iter()
-            .filter_map(|follower| Some((follower.id, follower.needs_snapshot?)))
+        for (id, index) in
+            followers.iter().filter_map(|follower| Some((follower.id, follower.needs_snapshot?)))
         {
             let sent = self.snapshots_sent.get(&id);
             if sent.is_none_or(|sent| now >= sent + timeout) {
@@ -267,9 +261,7 @@ impl Host {
     }
 
     fn snapshot(&self, index: u64) -> InstallSnapshot {
-        let Disk {
-            mut base, entries, ..
-        } = self.disk_after_writes();
+        let Disk { mut base, entries, .. } = self.disk_after_writes();
         for covered in entries.iter().filter(|entry| entry.position.index <= index) {
             base.advance_to(covered.position);
             base.membership = covered.membership().unwrap_or(base.membership);

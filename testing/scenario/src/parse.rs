@@ -39,10 +39,7 @@ impl<'a> Words<'a> {
     }
 
     pub fn link(&self) -> (u64, u64) {
-        let (from, to) = self
-            .word(1)
-            .split_once("->")
-            .expect("link should have the form 1->2");
+        let (from, to) = self.word(1).split_once("->").expect("link should have the form 1->2");
         (number(from), number(to))
     }
 
@@ -57,8 +54,7 @@ impl<'a> Words<'a> {
 }
 
 pub fn number(word: &str) -> u64 {
-    word.parse()
-        .unwrap_or_else(|_| panic!("expected a number, found {word:?}"))
+    word.parse().unwrap_or_else(|_| panic!("expected a number, found {word:?}"))
 }
 
 /// Returns the data directory with which a replica starts, unless the scenario names another.
@@ -71,8 +67,7 @@ pub fn time(word: &str) -> Duration {
         Duration::from_millis(number(millis))
     } else {
         Duration::from_secs(number(
-            word.strip_suffix('s')
-                .expect("duration should have the form 5ms or 5s"),
+            word.strip_suffix('s').expect("duration should have the form 5ms or 5s"),
         ))
     }
 }
@@ -124,18 +119,15 @@ pub fn change(word: &str, directory_of: impl Fn(u64) -> Option<u64>) -> Change {
         "learner" => Change::SetRole(id(), Role::Learner),
         "address" => Change::SetAddress(id(), parts[2].replace('_', " ")),
         "priority" => Change::SetPriority(id(), number(parts[2]) as u32),
-        "timing" => Change::SetTiming(Timing {
-            heartbeat: time(parts[1]),
-            election: time(parts[2]),
-        }),
+        "timing" => {
+            Change::SetTiming(Timing { heartbeat: time(parts[1]), election: time(parts[2]) })
+        }
         other => panic!("unknown change {other:?}"),
     }
 }
 
 pub fn position(word: &str) -> LogId {
-    let (index, term) = word
-        .split_once('@')
-        .expect("position should have the form 5@2");
+    let (index, term) = word.split_once('@').expect("position should have the form 5@2");
     LogId::new(number(index), number(term))
 }
 

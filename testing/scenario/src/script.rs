@@ -44,16 +44,12 @@ impl Run {
         let index = self.steps.iter().position(differs)?;
         let actual = self.actual(index + 1);
         let expected = &self.steps[index].0;
-        Some(format!(
-            "{actual}\nMISMATCH: the last step should have been:\n\n{expected}"
-        ))
+        Some(format!("{actual}\nMISMATCH: the last step should have been:\n\n{expected}"))
     }
 
     fn actual(&self, count: usize) -> String {
-        let steps: Vec<&str> = self.steps[..count]
-            .iter()
-            .map(|(_, actual)| actual.as_str())
-            .collect();
+        let steps: Vec<&str> =
+            self.steps[..count].iter().map(|(_, actual)| actual.as_str()).collect();
         steps.join("\n")
     }
 }

@@ -20,13 +20,12 @@ pub fn positions(positions: impl Iterator<Item = LogId>) -> String {
             _ => runs.push((position, position)),
         }
     }
-    let parts = runs.iter().map(|(first, last)| {
-        if first == last {
-            first.to_string()
-        } else {
-            format!("{first}-{last}")
-        }
-    });
+    let parts =
+        runs.iter().map(
+            |(first, last)| {
+                if first == last { first.to_string() } else { format!("{first}-{last}") }
+            },
+        );
     parts.collect::<Vec<_>>().join(",")
 }
 
@@ -48,9 +47,7 @@ pub fn write(write: &Write, before: (u64, Option<MemberId>)) -> String {
     let hard_state = write.hard_state;
     let vote = hard_state.voted_for;
     if (hard_state.current_term, vote) != before {
-        let vote = vote.map_or("no vote".into(), |vote| {
-            format!("vote for {}", member(vote))
-        });
+        let vote = vote.map_or("no vote".into(), |vote| format!("vote for {}", member(vote)));
         parts.push(format!("term {}, {vote}", hard_state.current_term));
     }
     if let Some(at) = hard_state.diverged_at {
@@ -84,19 +81,12 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
                 VoteKind::PreVote => "PreVote",
                 VoteKind::Vote | VoteKind::Transfer => "RequestVote",
             };
-            let granted = if reply.vote_granted {
-                "granted"
-            } else {
-                "rejected"
-            };
+            let granted = if reply.vote_granted { "granted" } else { "rejected" };
             format!("{kind} {granted}, term {term}")
         }
         Body::AppendEntries(append) => {
-            let entries = if append.entries.is_empty() {
-                "(empty)".into()
-            } else {
-                entries(&append.entries)
-            };
+            let entries =
+                if append.entries.is_empty() { "(empty)".into() } else { entries(&append.entries) };
             let compact_to = match append.compact_to {
                 Index::ZERO => String::new(),
                 index => format!(", compact to {index}"),
@@ -116,10 +106,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
             let round = rounds.label(reply.request.read_round);
             match reply.outcome {
                 AppendOutcome::Matched(index) => format!("AppendEntries ok up to {index}{round}"),
-                AppendOutcome::Rejected {
-                    prev_log_index,
-                    hint,
-                } => {
+                AppendOutcome::Rejected { prev_log_index, hint } => {
                     format!(
                         "AppendEntries rejected, no entry {prev_log_index}, hint {hint}, term \
                          {term}"
@@ -136,10 +123,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         }
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
         Body::ForwardRejected(_, reason) => format!("Forward rejected: {}", rejection(reason)),
-        Body::Removed {
-            committed,
-            is_replaced,
-        } => {
+        Body::Removed { committed, is_replaced } => {
             let kind = if *is_replaced { "Replaced" } else { "Removed" };
             format!("{kind}, committed {committed}")
         }
@@ -168,9 +152,9 @@ pub fn applied(entry: &Entry) -> Option<String> {
             Some(format!("apply {index} {}", payload(&entry.payload)))
         }
         EntryKind::Noop | EntryKind::Digest | EntryKind::Wake => None,
-        EntryKind::Membership => entry
-            .membership()
-            .map(|membership| format!("apply {index} {}", members(&membership))),
+        EntryKind::Membership => {
+            entry.membership().map(|membership| format!("apply {index} {}", members(&membership)))
+        }
     }
 }
 
@@ -208,11 +192,7 @@ pub fn members(membership: &Membership) -> String {
 
 pub fn event(event: &RaftEvent) -> String {
     match event {
-        RaftEvent::Leadership {
-            term,
-            leader,
-            state,
-        } => match (state, leader) {
+        RaftEvent::Leadership { term, leader, state } => match (state, leader) {
             (State::Leader, _) => format!("becomes leader, term {term}"),
             (State::PreCandidate, _) => format!("becomes pre-candidate, term {term}"),
             (State::Candidate, _) => format!("becomes candidate, term {term}"),

@@ -55,10 +55,7 @@ pub struct MessageView {
 impl World {
     /// Returns the state of each replica, in the order of their IDs.
     pub fn replicas(&self) -> Vec<ReplicaView> {
-        self.hosts
-            .iter()
-            .map(|(id, host)| replica(*id, host))
-            .collect()
+        self.hosts.iter().map(|(id, host)| replica(*id, host)).collect()
     }
 
     /// Returns the pending messages, link by link.

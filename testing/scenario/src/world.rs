@@ -168,16 +168,11 @@ impl World {
         let mut proposed = Vec::new();
         if let Some(write) = outputs.write {
             let prefix = self.host(id).prefix();
-            let own = write
-                .entries
-                .iter()
-                .filter(|entry| entry.proposal >> 32 == prefix);
+            let own = write.entries.iter().filter(|entry| entry.proposal >> 32 == prefix);
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
             let known = (before.current_term, before.voted_for);
             self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
-            self.host(id)
-                .writes
-                .push_back((write, outputs.acknowledgement));
+            self.host(id).writes.push_back((write, outputs.acknowledgement));
         }
         for message in outputs.messages {
             self.send(*message);
@@ -188,10 +183,9 @@ impl World {
             let description = self.tickets[number as u32 as usize - 1].clone();
             self.print_result(match outcome {
                 Ok(position) => format!("{id} proposed {description} at {position}"),
-                Err(rejection) => format!(
-                    "{id} proposed {description}: {}",
-                    transcript::rejection(&rejection)
-                ),
+                Err(rejection) => {
+                    format!("{id} proposed {description}: {}", transcript::rejection(&rejection))
+                }
             });
         }
         for (ticket, outcome) in outputs.reads {
@@ -372,10 +366,7 @@ impl World {
     /// timeout, so that leader stickiness no longer applies.
     pub(crate) fn elect(&mut self, id: u64, voters: &[u64]) {
         let is_vote = |message: &Message| {
-            matches!(
-                message.body,
-                Body::RequestVote(_) | Body::RequestVoteReply(_)
-            )
+            matches!(message.body, Body::RequestVote(_) | Body::RequestVoteReply(_))
         };
         let is_voter = |id| voters.contains(&id);
         let involves_voters = |message: &Message| {

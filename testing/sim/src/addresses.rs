@@ -27,8 +27,7 @@ impl Addresses {
 
     pub(crate) fn assign_new_address(&mut self, id: u64) {
         self.new_addresses += 1;
-        self.moved
-            .insert(id, format!("new place {}", self.new_addresses));
+        self.moved.insert(id, format!("new place {}", self.new_addresses));
     }
 
     pub(crate) fn swap_addresses(&mut self, id: u64, other: u64) {

@@ -57,11 +57,7 @@ impl Arguments {
     /// order.
     pub(crate) fn jobs(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        if self.trace {
-            1
-        } else {
-            self.jobs.unwrap_or(cores).max(1)
-        }
+        if self.trace { 1 } else { self.jobs.unwrap_or(cores).max(1) }
     }
 
     pub(crate) fn range(&self) -> Range<u64> {
@@ -84,9 +80,7 @@ impl Arguments {
 
     /// Returns a command that reproduces the run of `seed` with `options`.
     pub(crate) fn repro_command(&self, seed: u64, options: &Options) -> String {
-        let Options {
-            faults, fault_ms, ..
-        } = options;
+        let Options { faults, fault_ms, .. } = options;
         let mut command =
             format!("cargo run -p littleraft-sim --release -- --start {seed} --seeds 1");
         if let Some((low, high)) = self.replicas {
@@ -100,9 +94,7 @@ impl Arguments {
     }
 
     pub(crate) fn has_expired(&self, elapsed: Duration) -> bool {
-        let minutes = self
-            .minutes
-            .map(|minutes| Duration::from_secs(60 * minutes));
+        let minutes = self.minutes.map(|minutes| Duration::from_secs(60 * minutes));
         minutes.is_some_and(|minutes| elapsed >= minutes)
     }
 }
@@ -112,9 +104,7 @@ fn range(text: &str) -> Result<(u64, u64), String> {
     let (low, high) = text.split_once("..").unwrap_or((text, text));
     match (number(low), number(high)) {
         (Some(low), Some(high)) if 0 < low && low <= high && high <= 9 => Ok((low, high)),
-        _ => Err(format!(
-            "{text} is not a replica count or range between 1 and 9"
-        )),
+        _ => Err(format!("{text} is not a replica count or range between 1 and 9")),
     }
 }
 
@@ -124,9 +114,7 @@ mod tests {
 
     /// Parses the arguments after `--`.
     fn parse_command(command: &str) -> Arguments {
-        let (_, flags) = command
-            .split_once(" -- ")
-            .expect("command should contain `--`");
+        let (_, flags) = command.split_once(" -- ").expect("command should contain `--`");
         Arguments::parse_from(["littleraft-sim"].into_iter().chain(flags.split(' ')))
     }
 
@@ -134,9 +122,7 @@ mod tests {
     fn printed_command_reproduces_the_run() {
         let arguments = Arguments::parse_from(["littleraft-sim", "--replicas", "5"]);
         let mut options = arguments.options();
-        options.faults = "kill,all-lose-power"
-            .parse()
-            .expect("fault names should be valid");
+        options.faults = "kill,all-lose-power".parse().expect("fault names should be valid");
         options.fault_ms = 5_333;
         let reparsed = parse_command(&arguments.repro_command(7, &options));
         assert_eq!((reparsed.range(), reparsed.options()), (7..8, options));

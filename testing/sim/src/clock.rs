@@ -54,8 +54,5 @@ pub(crate) fn generate_drift(random: &mut Random) -> u64 {
 /// directions, so they diverge at up to twice that rate.
 pub(crate) fn leases(drift: u64) -> Leases {
     let longest = Duration::from_millis(400);
-    Leases {
-        longest,
-        drift: longest * (2 * drift) as u32 / 1_000_000,
-    }
+    Leases { longest, drift: longest * (2 * drift) as u32 / 1_000_000 }
 }

@@ -23,14 +23,8 @@ pub(crate) enum Corruption {
 }
 
 impl Corruption {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::Bit,
-        Self::Zeros,
-        Self::Garbage,
-        Self::Gone,
-        Self::Truncated,
-        Self::ZeroedTail,
-    ];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Bit, Self::Zeros, Self::Garbage, Self::Gone, Self::Truncated, Self::ZeroedTail];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -73,9 +67,6 @@ fn used_sector(bytes: &[u8], random: &mut Random) -> Option<usize> {
         let end = (start + SECTOR_BYTES).min(bytes.len());
         bytes[*start..end].iter().any(|byte| *byte != 0)
     };
-    let used: Vec<usize> = (0..bytes.len())
-        .step_by(SECTOR_BYTES)
-        .filter(is_used)
-        .collect();
+    let used: Vec<usize> = (0..bytes.len()).step_by(SECTOR_BYTES).filter(is_used).collect();
     (!used.is_empty()).then(|| random.pick(&used))
 }

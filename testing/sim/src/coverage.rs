@@ -9,9 +9,7 @@ pub struct Coverage {
 impl Coverage {
     /// Creates a counter for each name, starting at zero.
     pub(crate) fn with_points(names: impl IntoIterator<Item = &'static str>) -> Self {
-        Self {
-            counts: names.into_iter().map(|name| (name, 0)).collect(),
-        }
+        Self { counts: names.into_iter().map(|name| (name, 0)).collect() }
     }
 
     pub(crate) fn count(&mut self, name: &'static str, increment: u64) {

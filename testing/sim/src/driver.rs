@@ -39,15 +39,9 @@ pub(crate) fn run_until<M: Simulated>(
 /// Advances the time to the next event, and handles it.
 pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     if world.queue.iter().len() > EVENTS_MAX {
-        world.violate(
-            "no message storms",
-            format!("more than {EVENTS_MAX} events are scheduled"),
-        );
+        world.violate("no message storms", format!("more than {EVENTS_MAX} events are scheduled"));
     }
-    let (time, event) = world
-        .queue
-        .pop()
-        .expect("event queue should never be empty");
+    let (time, event) = world.queue.pop().expect("event queue should never be empty");
     world.now = time;
     world.clients.history.now = time;
     world.ledger.lock().now = time;
@@ -62,10 +56,7 @@ pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
 
 fn dispatch(world: &mut World<'_, impl Simulated>, event: SimEvent) {
     match event {
-        SimEvent::Run {
-            id, incarnation, ..
-        }
-        | SimEvent::Wake { id, incarnation }
+        SimEvent::Run { id, incarnation, .. } | SimEvent::Wake { id, incarnation }
             if !world.hosts[&id].has_process(incarnation) => {}
         SimEvent::Run { id, task, .. } => {
             world.run_task(id, task);
@@ -74,9 +65,7 @@ fn dispatch(world: &mut World<'_, impl Simulated>, event: SimEvent) {
         SimEvent::Wake { id, .. } => world.wake(id),
         SimEvent::Arrive(to, message) => world.arrive(to, &message),
         SimEvent::Unreachable { id, address } => {
-            world.with_process(id, |process| {
-                process.inbox.unreachable(&address, "no route")
-            });
+            world.with_process(id, |process| process.inbox.unreachable(&address, "no route"));
         }
         SimEvent::Crashed { id, address } => {
             world.with_process(id, |process| process.inbox.crashed(&address));

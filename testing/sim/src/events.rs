@@ -8,11 +8,7 @@ use littleraft_testing::internal::executor::TaskId;
 /// A scheduled event.
 pub(crate) enum SimEvent {
     /// A task is polled, if the process that began in this incarnation still exists.
-    Run {
-        id: u64,
-        incarnation: u64,
-        task: TaskId,
-    },
+    Run { id: u64, incarnation: u64, task: TaskId },
     /// A timer of that process is due.
     Wake { id: u64, incarnation: u64 },
     /// A message arrives at a host, which may not be the intended one.

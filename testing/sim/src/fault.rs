@@ -121,10 +121,7 @@ impl Fault {
     /// Returns whether the fault can also affect a joining replica.
     pub(crate) fn affects_joiners(self) -> bool {
         use Fault::{FailedDisk, FullDisk, Isolated, Kill, OneWay, Pause, PowerCut, Wipe};
-        matches!(
-            self,
-            Kill | PowerCut | Isolated | OneWay | Pause | FullDisk | FailedDisk | Wipe
-        )
+        matches!(self, Kill | PowerCut | Isolated | OneWay | Pause | FullDisk | FailedDisk | Wipe)
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -183,9 +180,7 @@ impl Faults {
 
     /// Picks a random subset of the faults for one run.
     pub(crate) fn random_subset(&self, random: &mut Random) -> Self {
-        let chosen = Fault::ALL
-            .into_iter()
-            .filter(|_| random.chance_permille(600));
+        let chosen = Fault::ALL.into_iter().filter(|_| random.chance_permille(600));
         Self(chosen.filter(|fault| self.allows(*fault)).collect())
     }
 
@@ -233,11 +228,7 @@ impl FaultState {
 
     /// Returns those of `faults` that the run allows.
     pub(crate) fn allowed_among(&self, faults: &[Fault]) -> Vec<Fault> {
-        faults
-            .iter()
-            .copied()
-            .filter(|fault| self.allows(*fault))
-            .collect()
+        faults.iter().copied().filter(|fault| self.allows(*fault)).collect()
     }
 
     /// Returns whether this fault may be injected at a random time now.
@@ -256,10 +247,7 @@ impl FromStr for Faults {
             let is_named = |fault: &Fault| name == "all" || fault.flag() == name;
             faults.extend(Fault::ALL.into_iter().filter(is_named));
             if faults.len() == before {
-                return Err(format!(
-                    "unknown fault {name}; available faults: {}",
-                    Self::all()
-                ));
+                return Err(format!("unknown fault {name}; available faults: {}", Self::all()));
             }
         }
         Ok(Self(faults))

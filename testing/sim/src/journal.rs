@@ -22,13 +22,7 @@ pub(crate) struct Journal {
 
 impl Journal {
     pub(crate) fn new(is_printing: bool) -> Self {
-        Self {
-            hash: 0,
-            line: String::new(),
-            lines: 0,
-            highlights: Vec::new(),
-            is_printing,
-        }
+        Self { hash: 0, line: String::new(), lines: 0, highlights: Vec::new(), is_printing }
     }
 
     /// Logs an event at time `at`, in simulated nanoseconds.
@@ -45,8 +39,7 @@ impl Journal {
     /// Logs an event that is important enough to appear in the report of a violation.
     pub(crate) fn highlight(&mut self, at: u64, text: &str) {
         self.log(at, format_args!("{text}"));
-        self.highlights
-            .push(format!("{:>6} ms  {text}", at / MILLI));
+        self.highlights.push(format!("{:>6} ms  {text}", at / MILLI));
     }
 
     pub(crate) fn recent_highlights(&self) -> &[String] {
@@ -56,9 +49,8 @@ impl Journal {
     /// Logs a frequent event. For speed, `numbers` is hashed instead of the text.
     pub(crate) fn log_frequent(&mut self, at: u64, numbers: [u64; 3], text: fmt::Arguments<'_>) {
         self.lines += 1;
-        self.hash = numbers
-            .into_iter()
-            .fold(mix(self.hash ^ at), |hash, number| mix(hash ^ number));
+        self.hash =
+            numbers.into_iter().fold(mix(self.hash ^ at), |hash, number| mix(hash ^ number));
         self.print_detail(at, text);
     }
 

@@ -35,9 +35,5 @@ fn main() -> ExitCode {
     in_order(arguments.range(), arguments.jobs(), run, visit);
     print::tally(&tally, started_at.elapsed(), &arguments);
     let is_uncovered = arguments.coverage && tally.coverage.first_missed().is_some();
-    if tally.failed.is_empty() && !is_uncovered {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    if tally.failed.is_empty() && !is_uncovered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

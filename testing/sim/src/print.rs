@@ -108,11 +108,8 @@ pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
     let cpu = cpu_time().map_or(wall * arguments.jobs() as f64, |cpu| cpu.as_secs_f64());
     let per_core = simulated / cpu.max(1e-9);
     if arguments.json {
-        let counts: Vec<String> = tally
-            .coverage
-            .counts()
-            .map(|(name, count)| format!("{name:?}: {count}"))
-            .collect();
+        let counts: Vec<String> =
+            tally.coverage.counts().map(|(name, count)| format!("{name:?}: {count}")).collect();
         println!(
             "{{\"seeds\": {seeds}, \"failed\": {:?}, \"simulated_s\": {simulated:.0}, \
              \"wall_s\": {wall:.1}, \"cpu_s\": {cpu:.1}, \"speedup\": {speedup:.0}, \

@@ -61,24 +61,15 @@ fn acknowledged_commands_survive_power_failures() {
     for incarnation in 1..=50 {
         let replica = start(&disk);
         let count = |machine: &Histogram| machine.counts.get(&0).copied().unwrap_or(0);
-        let recovered = replica
-            .read(count)
-            .wait()
-            .expect("single replica should serve reads");
+        let recovered = replica.read(count).wait().expect("single replica should serve reads");
         assert!(
             recovered >= acknowledged,
             "incarnation {incarnation} has only {recovered} of {acknowledged} commands"
         );
         disk.fail_after(random.below(200), Failure::Power);
         acknowledged = acknowledged.max(propose_until_stopped(&replica));
-        replica
-            .stop()
-            .wait()
-            .expect_err("replica should report the disk failure");
+        replica.stop().wait().expect_err("replica should report the disk failure");
         disk.cut_power(&mut random);
     }
-    assert!(
-        acknowledged > 500,
-        "only {acknowledged} commands were acknowledged"
-    );
+    assert!(acknowledged > 500, "only {acknowledged} commands were acknowledged");
 }

@@ -29,10 +29,7 @@ pub(crate) fn ensure(
     if holds {
         return Ok(());
     }
-    Err(Violation {
-        invariant,
-        description: description(),
-    })
+    Err(Violation { invariant, description: description() })
 }
 
 /// The result of one run.
@@ -67,6 +64,5 @@ pub struct Report {
 /// Returns the message of a panic.
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| text.to_string());
-    text.or(panic.downcast_ref::<String>().cloned())
-        .unwrap_or_default()
+    text.or(panic.downcast_ref::<String>().cloned()).unwrap_or_default()
 }

@@ -45,11 +45,7 @@ impl Links {
             bytes_per_second: random.pick(&[64 << 10, 256 << 10, 4 << 20]),
             queue: random.pick(&[10, 100, 500]) * MILLI,
         };
-        Self {
-            limits,
-            blackhole: None,
-            links: BTreeMap::new(),
-        }
+        Self { limits, blackhole: None, links: BTreeMap::new() }
     }
 
     /// Returns the time until a message arrives, or `None` if it is dropped.

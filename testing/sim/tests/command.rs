@@ -4,9 +4,7 @@
 use std::process::Command;
 
 fn last_line(arguments: &[&str]) -> String {
-    let command = Command::new(env!("CARGO_BIN_EXE_littleraft-sim"))
-        .args(arguments)
-        .output();
+    let command = Command::new(env!("CARGO_BIN_EXE_littleraft-sim")).args(arguments).output();
     let output = command.expect("simulator should start");
     let stdout = output.stdout;
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -21,9 +19,7 @@ fn summary_is_independent_of_job_count() {
     let sequential = with("1");
     let parallel = with("3");
     let hash = |line: &str| {
-        let (_, rest) = line
-            .split_once("\"hash\": ")
-            .expect("summary should contain a hash");
+        let (_, rest) = line.split_once("\"hash\": ").expect("summary should contain a hash");
         rest.to_owned()
     };
     assert_eq!(hash(&sequential), hash(&parallel));
@@ -38,10 +34,7 @@ fn summary_is_independent_of_job_count() {
         "operations_per_s",
     ];
     for name in names {
-        assert!(
-            sequential.contains(&format!("\"{name}\": ")),
-            "{sequential}"
-        );
+        assert!(sequential.contains(&format!("\"{name}\": ")), "{sequential}");
     }
     assert!(sequential.contains("\"coverage\": {\""), "{sequential}");
 }

@@ -31,10 +31,7 @@ fn pause_writes(disk: &FaultyDisk) -> Receiver<PausedWrite> {
         if let Some(&[number]) = windows.find_map(|window| window.strip_prefix(PREFIX)) {
             let (_resume, resumed) = channel();
             // After the end of the test, the error contains the write, and dropping it resumes it.
-            drop(observer.send(PausedWrite {
-                first_command: number.into(),
-                _resume,
-            }));
+            drop(observer.send(PausedWrite { first_command: number.into(), _resume }));
             resumed.recv().expect_err("nothing should be sent");
         }
         Ok(())
@@ -65,14 +62,8 @@ fn entries_are_not_durable_before_their_write_returns() {
             .start(Histogram::default)
             .expect("replica should start")
     });
-    let timing = Timing {
-        election: TIMEOUT,
-        ..Timing::default()
-    };
-    replicas[0]
-        .set_timing(timing)
-        .wait()
-        .expect("timing should be valid");
+    let timing = Timing { election: TIMEOUT, ..Timing::default() };
+    replicas[0].set_timing(timing).wait().expect("timing should be valid");
     let status = await_status(&replicas[0], |status| status.leader.is_some());
     let at = usize::from(status.state == State::Leader);
     let follower = &replicas[at];

@@ -35,10 +35,7 @@ struct BuggyMachine {
 
 impl BuggyMachine {
     fn new(bug: Bug) -> Self {
-        Self {
-            counts: HashMap::new(),
-            bug,
-        }
+        Self { counts: HashMap::new(), bug }
     }
 }
 
@@ -125,10 +122,7 @@ fn failure_shows_the_diverging_command() {
     let command = |_: &mut WorkloadRng<'_>| "pay 5 to Zoë";
     let failed = simulate(|| BuggyMachine::new(Bug::Clock), command, 1..=200);
     let text = failed.expect_err("simulation should fail").to_string();
-    assert!(
-        text.contains("responded to \"pay 5 to Zoë\" with "),
-        "{text}"
-    );
+    assert!(text.contains("responded to \"pay 5 to Zoë\" with "), "{text}");
 }
 
 #[test]
@@ -139,15 +133,10 @@ fn printed_command_reproduces_the_failure() {
         panic!("{failed}");
     }
     let text = failed.to_string();
-    let (_, command) = text
-        .split_once("Reproduce it with: ")
-        .expect("failure should contain a command");
-    let (variable, cargo) = command
-        .split_once(' ')
-        .expect("command should set a variable");
-    let (name, run) = variable
-        .split_once('=')
-        .expect("variable should have a value");
+    let (_, command) =
+        text.split_once("Reproduce it with: ").expect("failure should contain a command");
+    let (variable, cargo) = command.split_once(' ').expect("command should set a variable");
+    let (name, run) = variable.split_once('=').expect("variable should have a value");
     let test = "printed_command_reproduces_the_failure";
     let flags = format!("{test} -- --exact --nocapture");
     assert_eq!(cargo, format!("cargo test -p littleraft-sim {flags}"));
@@ -159,29 +148,18 @@ fn printed_command_reproduces_the_failure() {
         .output();
     let rerun = rerun.expect("test binary should start").stderr;
     let rerun = String::from_utf8_lossy(&rerun);
-    let first = text
-        .lines()
-        .next()
-        .expect("failure message should not be empty");
+    let first = text.lines().next().expect("failure message should not be empty");
     assert!(rerun.contains(first), "{rerun}\nfirst: {first}");
 }
 
 #[test]
 fn shrunk_options_reproduce_the_failure() {
     let mut simulation = Simulation::new(|| BuggyMachine::new(Bug::Snapshot), bytes);
-    let failed = simulation
-        .run_all(1..=200)
-        .expect_err("simulation should fail");
-    assert_ne!(
-        failed.options, simulation.options,
-        "options were not shrunk"
-    );
+    let failed = simulation.run_all(1..=200).expect_err("simulation should fail");
+    assert_ne!(failed.options, simulation.options, "options were not shrunk");
     simulation.options = failed.options;
     let violation = simulation.run(failed.seed).violation;
-    assert_eq!(
-        violation.map(|violation| violation.invariant),
-        Some(failed.invariant)
-    );
+    assert_eq!(violation.map(|violation| violation.invariant), Some(failed.invariant));
 }
 
 #[test]
@@ -200,12 +178,7 @@ struct Stored {
 
 impl Stored {
     fn open(disk: &SimDisk, syncs: bool) -> io::Result<Self> {
-        let mut machine = Self {
-            count: 0,
-            disk: disk.clone(),
-            stored: Default::default(),
-            syncs,
-        };
+        let mut machine = Self { count: 0, disk: disk.clone(), stored: Default::default(), syncs };
         if let Ok(file) = disk.open(Path::new("machine/state")) {
             let mut numbers = [0; 24];
             file.read_at(&mut numbers, 0)?;
@@ -213,10 +186,7 @@ impl Stored {
             let mut library = vec![0; file.length()? as usize - numbers.len()];
             file.read_at(&mut library, numbers.len() as u64)?;
             machine.count = number(0);
-            machine.stored = (
-                LogId::new(number(8), number(16)),
-                LibraryState(library.into()),
-            );
+            machine.stored = (LogId::new(number(8), number(16)), LibraryState(library.into()));
         }
         Ok(machine)
     }

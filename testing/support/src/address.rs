@@ -26,12 +26,8 @@ pub fn free_address() -> SocketAddr {
         let socket =
             Socket::new(Domain::IPV4, Type::STREAM, None).expect("socket should be created");
         // Set the option like `TcpListener` does. On Windows, it would allow binding a used port.
-        socket
-            .set_reuse_address(cfg!(unix))
-            .expect("SO_REUSEADDR should be supported");
+        socket.set_reuse_address(cfg!(unix)).expect("SO_REUSEADDR should be supported");
         socket.bind(&(*address).into()).is_ok()
     };
-    addresses
-        .find(is_free)
-        .expect("loopback should have a free port")
+    addresses.find(is_free).expect("loopback should have a free port")
 }

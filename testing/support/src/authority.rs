@@ -58,11 +58,7 @@ impl Authority {
     pub fn own(&self) -> Issued {
         let key = self.dir.join("ca.key");
         fs::write(&key, self.issuer.key().serialize_pem()).expect("write should succeed");
-        Issued {
-            certificate: self.certificate(),
-            key,
-            serial_number: SerialNumber::from(0),
-        }
+        Issued { certificate: self.certificate(), key, serial_number: SerialNumber::from(0) }
     }
 
     /// Writes a CRL that contains the `revoked` certificates and returns its path.
@@ -81,9 +77,7 @@ impl Authority {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list
-            .signed_by(&self.issuer)
-            .expect("signing should succeed");
+        let list = list.signed_by(&self.issuer).expect("signing should succeed");
         let path = self.dir.join("revoked.pem");
         let text = list.pem().expect("CRL should encode as PEM");
         fs::write(&path, text).expect("write should succeed");

@@ -8,10 +8,7 @@ pub fn skipped(reason: &str) {
     let current = thread::current();
     let test = current.name().unwrap_or("a test");
     let message = format!("skipped in {test}: {reason}");
-    assert!(
-        std::env::var_os("LITTLE_RAFT_SKIP_NOTHING").is_none(),
-        "{message}"
-    );
+    assert!(std::env::var_os("LITTLE_RAFT_SKIP_NOTHING").is_none(), "{message}");
     // This writes to the real standard error, because the test harness would hide captured output.
     let _ = writeln!(io::stderr(), "{message}");
 }

@@ -35,12 +35,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let tasks: JoinSet<_> = (0..clients)
             .map(|number| {
                 let pause = Duration::from_millis(pause * number / clients);
-                client(
-                    replica.clone(),
-                    command.clone(),
-                    pause,
-                    start + period..start + 2 * period,
-                )
+                client(replica.clone(), command.clone(), pause, start + period..start + 2 * period)
             })
             .collect();
         let mut latencies = tasks.join_all().await.concat();

@@ -42,9 +42,8 @@ struct Probe {
 impl Floor {
     pub fn prepare(dir: Option<PathBuf>) -> Self {
         let dir = temp_dir_in(dir);
-        let mut probes: Vec<Probe> = (0..PROCESSES)
-            .map(|index| Probe::start(dir.path(), index))
-            .collect();
+        let mut probes: Vec<Probe> =
+            (0..PROCESSES).map(|index| Probe::start(dir.path(), index)).collect();
         let addresses: Vec<String> = probes.iter_mut().map(Probe::receive).collect();
         for (index, probe) in probes.iter_mut().enumerate() {
             probe.send(&addresses[(index + 1) % PROCESSES]);
@@ -61,11 +60,7 @@ impl Floor {
         let results: Vec<Vec<f64>> = self.probes.iter_mut().map(Probe::read_figures).collect();
         let median_of =
             |figure: usize| median(results.iter().map(|figures| figures[figure]).collect());
-        Round {
-            trip_us: median_of(0),
-            sync_us: median_of(1),
-            both_us: median_of(2),
-        }
+        Round { trip_us: median_of(0), sync_us: median_of(1), both_us: median_of(2) }
     }
 }
 
@@ -90,11 +85,7 @@ impl Probe {
             .expect("failed to spawn a probe");
         let input = process.stdin.take().expect("stdio should be piped");
         let output = BufReader::new(process.stdout.take().expect("stdio should be piped"));
-        Self {
-            process,
-            input,
-            output,
-        }
+        Self { process, input, output }
     }
 
     fn send(&mut self, line: &str) {
@@ -103,17 +94,13 @@ impl Probe {
 
     fn receive(&mut self) -> String {
         let mut line = String::new();
-        self.output
-            .read_line(&mut line)
-            .expect("probe should reply");
+        self.output.read_line(&mut line).expect("probe should reply");
         line.trim().to_owned()
     }
 
     fn read_figures(&mut self) -> Vec<f64> {
         let line = self.receive();
-        line.split(' ')
-            .map(|word| word.parse().expect("probe should print numbers"))
-            .collect()
+        line.split(' ').map(|word| word.parse().expect("probe should print numbers")).collect()
     }
 }
 
@@ -135,9 +122,7 @@ fn probe(path: &Path) -> io::Result<()> {
     println!("{}", listener.local_addr()?);
     thread::spawn(move || echo(listener));
     let mut lines = io::stdin().lock().lines();
-    let next = lines
-        .next()
-        .expect("parent should send the next probe's address")?;
+    let next = lines.next().expect("parent should send the next probe's address")?;
     let mut stream = TcpStream::connect(next)?;
     stream.set_nodelay(true)?;
     for line in lines {
@@ -151,12 +136,7 @@ fn probe(path: &Path) -> io::Result<()> {
 /// Creates a preallocated, zero-filled file, so that syncs do not have to update its metadata.
 fn create_zeroed_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    let file = options
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(path)?;
+    let file = options.read(true).write(true).create(true).truncate(true).open(path)?;
     let zeros = vec![0; 1 << 20];
     for offset in (0..FILE_BYTES).step_by(zeros.len()) {
         file.write_all_at(&zeros, offset)?;

@@ -54,35 +54,15 @@ fn main() -> ExitCode {
 fn summarize(report: &mut Report, floors: &[floor::Round], results: &[Vec<WriteStats>]) {
     let of = |pick: fn(&floor::Round) -> f64| floors.iter().map(pick).collect::<Vec<f64>>();
     let floor = of(|round| round.both_us);
-    report.figure(
-        "floor: TCP round trip",
-        "us",
-        Spread::of(&of(|round| round.trip_us)),
-    );
-    report.figure(
-        "floor: write and flush",
-        "us",
-        Spread::of(&of(|round| round.sync_us)),
-    );
+    report.figure("floor: TCP round trip", "us", Spread::of(&of(|round| round.trip_us)));
+    report.figure("floor: write and flush", "us", Spread::of(&of(|round| round.sync_us)));
     report.figure("floor: both", "us", Spread::of(&floor));
     for (clients, results) in CLIENTS.iter().zip(results) {
         let of = |pick: fn(&WriteStats) -> f64| results.iter().map(pick).collect::<Vec<f64>>();
         let name = |what: &str| format!("{clients} clients: {what}");
-        report.figure(
-            &name("acknowledged"),
-            "writes/s",
-            Spread::of(&of(|stats| stats.rate)),
-        );
-        report.figure(
-            &name("median"),
-            "us",
-            Spread::of(&of(|stats| stats.median_us)),
-        );
-        report.figure(
-            &name("99th percentile"),
-            "us",
-            Spread::of(&of(|stats| stats.p99_us)),
-        );
+        report.figure(&name("acknowledged"), "writes/s", Spread::of(&of(|stats| stats.rate)));
+        report.figure(&name("median"), "us", Spread::of(&of(|stats| stats.median_us)));
+        report.figure(&name("99th percentile"), "us", Spread::of(&of(|stats| stats.p99_us)));
         let syncs = Spread::of(&of(|stats| stats.syncs));
         report.figure(&name("leader's flushes per write"), "", syncs);
     }

@@ -104,17 +104,12 @@ impl Target {
 /// Fails if the endpoints belong to several running clusters, because a command could otherwise
 /// change or back up the wrong one.
 fn check_one_cluster(endpoints: &[Endpoint]) -> Result<(), Error> {
-    let mut running = endpoints
-        .iter()
-        .filter(|endpoint| endpoint.report.leader.is_some());
+    let mut running = endpoints.iter().filter(|endpoint| endpoint.report.leader.is_some());
     let Some(first) = running.next() else {
         return Ok(());
     };
     match running.find(|endpoint| endpoint.report.cluster != first.report.cluster) {
-        Some(other) => Err(Error::SeveralClusters(
-            first.address.clone(),
-            other.address.clone(),
-        )),
+        Some(other) => Err(Error::SeveralClusters(first.address.clone(), other.address.clone())),
         None => Ok(()),
     }
 }
@@ -194,10 +189,7 @@ impl Client {
         if !is_member(&endpoint) {
             return Err("a different replica is at this address".into());
         }
-        Ok(Self {
-            http: self.http.clone(),
-            endpoints: vec![endpoint],
-        })
+        Ok(Self { http: self.http.clone(), endpoints: vec![endpoint] })
     }
 
     /// Sends a request until it has an effect or the deadline passes, and returns the response.

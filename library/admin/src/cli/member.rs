@@ -94,17 +94,13 @@ impl MemberCommand {
     fn into_change(self) -> Option<Change> {
         Some(match self {
             Self::List => return None,
-            Self::Add(MemberArg {
-                member: (id, address),
-            }) => Change::Add { id, address },
+            Self::Add(MemberArg { member: (id, address) }) => Change::Add { id, address },
             Self::Remove { id } => Change::Remove { id },
             Self::Replace { old, new } => {
                 let (id, address) = new.member;
                 Change::Replace { old, id, address }
             }
-            Self::Update(MemberArg {
-                member: (id, address),
-            }) => Change::Update { id, address },
+            Self::Update(MemberArg { member: (id, address) }) => Change::Update { id, address },
             Self::SetPriority { id, priority } => Change::SetPriority { id, priority },
         })
     }
@@ -113,10 +109,8 @@ impl MemberCommand {
 impl MemberArg {
     fn next_step(&self, members: &[Member], replaced: Option<ReplicaId>) -> String {
         let (id, address) = &self.member;
-        let mut voters: Vec<&Member> = members
-            .iter()
-            .filter(|member| member.role == Some(Role::Voter))
-            .collect();
+        let mut voters: Vec<&Member> =
+            members.iter().filter(|member| member.role == Some(Role::Voter)).collect();
         if voters.len() > 1 {
             voters.retain(|voter| Some(voter.id) != replaced);
         }

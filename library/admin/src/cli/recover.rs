@@ -84,14 +84,7 @@ pub fn describe_survivor(
     dir: &Path,
     format_id: fn(ReplicaId) -> String,
 ) -> String {
-    let Survivor {
-        replica,
-        cluster,
-        term,
-        last,
-        committed,
-        ..
-    } = survivor;
+    let Survivor { replica, cluster, term, last, committed, .. } = survivor;
     let replica = format_id(*replica);
     let snapshot = survivor.snapshot.map(describe_position);
     let snapshot = snapshot.unwrap_or_else(|| "none".into());
@@ -101,9 +94,8 @@ pub fn describe_survivor(
         ""
     };
     let members = survivor.membership.members.iter();
-    let members: Vec<String> = members
-        .map(|entry| describe_member(entry, survivor, format_id))
-        .collect();
+    let members: Vec<String> =
+        members.map(|entry| describe_member(entry, survivor, format_id)).collect();
     format!(
         "replica {replica} in {}, of cluster {cluster:x}\n  \
            log:        ends at {}{torn}; latest term is {term}\n  \
@@ -122,10 +114,7 @@ pub fn describe_consequences(survivor: &Survivor, command: &str, extra_lines: &s
     let last = survivor.last;
     let uncommitted = match last.index - survivor.committed {
         0 => String::new(),
-        1 => format!(
-            "- entry {} may never have been committed, but will be applied\n",
-            last.index
-        ),
+        1 => format!("- entry {} may never have been committed, but will be applied\n", last.index),
         _ => format!(
             "- entries {} to {} may never have been committed, but will be applied\n",
             survivor.committed + 1,

@@ -28,12 +28,7 @@ impl<'a> Staging<'a> {
     /// Returns the staging area of a data directory, without creating it.
     pub fn new(data_dir: &'a Path) -> Self {
         let root = data_dir.join(RESTORING);
-        Self {
-            data_dir,
-            partial: root.join("partial"),
-            complete: root.join("complete"),
-            root,
-        }
+        Self { data_dir, partial: root.join("partial"), complete: root.join("complete"), root }
     }
 
     /// Completes a restore that was interrupted after its commit. Call it before using the data

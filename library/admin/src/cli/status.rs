@@ -19,15 +19,7 @@ pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> 
         // A replica that is starting or joining may have no members yet.
         rows.push(json!({"id": report.id, "health": report.problem}));
     }
-    let columns = [
-        "id",
-        "address",
-        "role",
-        "term",
-        "committed",
-        "applied",
-        "health",
-    ];
+    let columns = ["id", "address", "role", "term", "committed", "applied", "health"];
     let cluster = format!("{:x}", report.cluster);
     let json = json!({"cluster": cluster, "members": rows});
     output.print(json, table(&columns, &rows))?;

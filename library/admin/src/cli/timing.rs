@@ -30,19 +30,12 @@ pub enum TimingCommand {
 impl TimingCommand {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let mut timing = client.current_report().await?.timing;
-        if let Self::Set {
-            heartbeat,
-            election,
-        } = self
-        {
+        if let Self::Set { heartbeat, election } = self {
             timing.heartbeat = heartbeat.unwrap_or(timing.heartbeat);
             timing.election = election.unwrap_or(timing.election);
             timing = client.post("/timing", &timing).await?;
         }
-        let Timing {
-            heartbeat,
-            election,
-        } = timing;
+        let Timing { heartbeat, election } = timing;
         let json = json!({
             "heartbeat_seconds": heartbeat.as_secs_f64(),
             "election_seconds": election.as_secs_f64(),

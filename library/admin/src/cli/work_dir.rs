@@ -13,10 +13,7 @@ use super::platform;
 /// creates a file in the directory.
 const REMOVAL_ATTEMPTS: usize = 10;
 
-static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
-    is_listening: false,
-    paths: Vec::new(),
-});
+static REGISTRY: Mutex<Registry> = Mutex::new(Registry { is_listening: false, paths: Vec::new() });
 
 struct Registry {
     is_listening: bool,

@@ -44,18 +44,12 @@ pub(super) struct ApiError {
 impl ApiError {
     /// The request had no effect, so the command-line tool retries it. The status code is 503.
     pub(super) fn unavailable(reason: impl Display) -> Self {
-        Self {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            message: reason.to_string(),
-        }
+        Self { status: StatusCode::SERVICE_UNAVAILABLE, message: reason.to_string() }
     }
 
     /// The request was rejected, or its outcome is unknown. The status code is 409.
     pub(super) fn failed(reason: impl Display) -> Self {
-        Self {
-            status: StatusCode::CONFLICT,
-            message: reason.to_string(),
-        }
+        Self { status: StatusCode::CONFLICT, message: reason.to_string() }
     }
 }
 

@@ -25,10 +25,8 @@ pub(super) fn protect(api: Router, dashboard: Router, tokens: &[String]) -> Rout
     if tokens.is_empty() {
         return api.merge(dashboard);
     }
-    let guard = |accepts_password| Guard {
-        hashes: tokens.iter().map(hash).collect(),
-        accepts_password,
-    };
+    let guard =
+        |accepts_password| Guard { hashes: tokens.iter().map(hash).collect(), accepts_password };
     // A plain layer would also apply to the fallback of a router into which this one is merged.
     let api = api.route_layer(from_fn_with_state(guard(false), check_token));
     api.merge(dashboard.route_layer(from_fn_with_state(guard(true), check_token)))

@@ -207,10 +207,7 @@ impl Admin {
             }
         });
         let replica = builder.weak_replica();
-        let http = Http {
-            tls: self.tls,
-            token: self.tokens.first().cloned(),
-        };
+        let http = Http { tls: self.tls, token: self.tokens.first().cloned() };
         let (builder, dashboard) = dashboard::attach(builder, http);
         let api = api::routes(replica.clone())
             .merge(backup::routes(replica.clone()))

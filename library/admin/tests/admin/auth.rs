@@ -74,12 +74,7 @@ impl Service {
         } else {
             settle([&node]);
         }
-        Self {
-            node,
-            is_joining,
-            _server,
-            hosts,
-        }
+        Self { node, is_joining, _server, hosts }
     }
 
     pub fn client(&self) -> Client {
@@ -238,11 +233,7 @@ fn merged_router_leaves_other_routes_unprotected() {
 
 #[test]
 fn command_reports_a_wrong_token() {
-    let service = Service::start(
-        Admin::new().tokens(["other"]),
-        Mount::OwnPort,
-        Phase::Running,
-    );
+    let service = Service::start(Admin::new().tokens(["other"]), Mount::OwnPort, Phase::Running);
     let outcome = service.hosts.run_at(&service.node, "member list");
     outcome.assert_fails("missing or invalid admin token");
 }

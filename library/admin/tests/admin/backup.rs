@@ -86,9 +86,7 @@ fn corrupt_download_leaves_the_earlier_file_intact() {
     let [node] = hosts.cluster::<Counter, 1>();
     hosts.run_at(&node, "backup file").text();
     let earlier = fs::read(hosts.path("file")).unwrap();
-    let status = Client::anonymous(&node.endpoint)
-        .with_token()
-        .get("/status");
+    let status = Client::anonymous(&node.endpoint).with_token().get("/status");
     let proxy = Router::new()
         .route("/status", get(status.text()))
         .route("/backup", get(earlier[..earlier.len() - 1].to_vec()));
@@ -123,9 +121,7 @@ fn link_is_not_replaced() {
     let hosts = Hosts::new();
     let [node] = hosts.cluster::<Counter, 1>();
     std::os::unix::fs::symlink("/dev/null", hosts.path("link")).unwrap();
-    hosts
-        .run_at(&node, "backup link")
-        .assert_fails("not a regular file");
+    hosts.run_at(&node, "backup link").assert_fails("not a regular file");
 }
 
 #[test]

@@ -24,10 +24,7 @@ fn health(hosts: &Hosts, endpoints: &str) -> Vec<String> {
     let outcome = hosts.run(&format!("status --json --endpoints {endpoints}"));
     outcome.assert_fails("replicas are healthy");
     let health = column(&serde_json::from_str(&outcome.stdout()).unwrap(), "health");
-    health
-        .iter()
-        .map(|text| text.as_str().unwrap().to_owned())
-        .collect()
+    health.iter().map(|text| text.as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
@@ -117,9 +114,7 @@ fn status_shows_a_moved_member_until_it_is_updated() {
             is_shown.then(|| outcome.assert_fails("replicas are healthy"))
         });
     }
-    until("the address is recorded", || {
-        hosts.run_at(&first, remedy).0.status.success()
-    });
+    until("the address is recorded", || hosts.run_at(&first, remedy).0.status.success());
     hosts.healthy_status(&first, "");
 }
 
@@ -182,9 +177,7 @@ fn dead_member_is_replaced() {
     first.add(5);
     drop(third);
     first.add(1);
-    let text = hosts
-        .run_at(&first, "member replace 3 4=127.0.0.1:4")
-        .text();
+    let text = hosts.run_at(&first, "member replace 3 4=127.0.0.1:4").text();
     assert_contains(&text, "Replica 3 is removed once the new one has caught up");
     let fourth = Node::start(hosts.joining(4, 1));
     settle([&first, &second, &fourth]);

@@ -22,12 +22,7 @@ fn oversized_body_is_rejected() {
     let hosts = Hosts::new();
     let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin());
     let client = Client::anonymous(&endpoint).with_token();
-    let code = |path, bytes| {
-        client
-            .request("POST", path, &" ".repeat(bytes))
-            .unwrap()
-            .code
-    };
+    let code = |path, bytes| client.request("POST", path, &" ".repeat(bytes)).unwrap().code;
     for path in ["/members", "/leader", "/timing"] {
         // A body within the limit is parsed, and rejected as invalid JSON.
         assert_eq!(code(path, BYTES_MAX), 400, "{path}");

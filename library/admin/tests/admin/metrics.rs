@@ -20,9 +20,7 @@ fn value(node: &Node<Counter>, series: &str) -> f64 {
 
 #[track_caller]
 fn await_value(node: &Node<Counter>, series: &str, condition: impl Fn(f64) -> bool) -> f64 {
-    until_some(series, || {
-        Some(value(node, series)).filter(|value| condition(*value))
-    })
+    until_some(series, || Some(value(node, series)).filter(|value| condition(*value)))
 }
 
 #[test]

@@ -63,10 +63,7 @@ fn endpoint_responds_while_the_factory_is_blocked() {
         assert_not_ready(&endpoint, "starting");
         let client = Client::anonymous(&endpoint);
         assert_contains(&client.get("/metrics").text(), "little_raft_has_leader 0");
-        assert_contains(
-            &client.clone().with_token().get("/status").text(),
-            "starting",
-        );
+        assert_contains(&client.clone().with_token().get("/status").text(), "starting");
         drop(release);
         let replica = starting.join().unwrap();
         let _node = Node { replica, endpoint };
@@ -81,9 +78,7 @@ fn status_is_unhealthy_while_the_state_machine_is_blocked() {
     hosts.healthy_status(&node, "");
     let (release, released) = mpsc::channel::<()>();
     let _blocking = node.read_stale(move |_| released.recv());
-    let status = Client::anonymous(&node.endpoint)
-        .with_token()
-        .get("/status");
+    let status = Client::anonymous(&node.endpoint).with_token().get("/status");
     drop(release);
     assert_contains(&status.text(), "cannot serve a read");
 }

@@ -16,9 +16,7 @@ const TOTAL: u64 = 42;
 
 /// Returns the command that restores `file` as one of `count` members.
 pub fn restore(id: u64, count: u64) -> String {
-    let members: Vec<_> = (1..=count)
-        .map(|id| format!("{id}={}", address(id)))
-        .collect();
+    let members: Vec<_> = (1..=count).map(|id| format!("{id}={}", address(id))).collect();
     let members = members.join(",");
     format!("restore file --data-dir {id}/data --id {id} --members {members}")
 }
@@ -245,9 +243,7 @@ fn unusable_backup_creates_no_directory() {
         corrupt[offset] ^= 1;
         for unusable in [&bytes[..offset], &corrupt] {
             fs::write(hosts.path("file"), unusable).unwrap();
-            hosts
-                .run(&restore(1, 1))
-                .assert_fails("nothing was changed");
+            hosts.run(&restore(1, 1)).assert_fails("nothing was changed");
             assert!(!hosts.path("1").exists());
         }
     }
@@ -285,15 +281,9 @@ fn interrupted_restore_prevents_the_start_until_it_is_repeated() {
     // This time, the restore has been committed, but its files have not been moved.
     fs::rename(hosts.path("1/data"), hosts.path("complete")).unwrap();
     fs::create_dir_all(hosts.path("1/data/restoring")).unwrap();
-    fs::rename(
-        hosts.path("complete"),
-        hosts.path("1/data/restoring/complete"),
-    )
-    .unwrap();
+    fs::rename(hosts.path("complete"), hosts.path("1/data/restoring/complete")).unwrap();
     assert_refuses_to_start();
-    hosts
-        .run(&restore(1, 1))
-        .assert_fails("has now been completed");
+    hosts.run(&restore(1, 1)).assert_fails("has now been completed");
     assert_ne!(Node::<Counter>::start(hosts.initial(1, 1)).total(), 0);
 }
 

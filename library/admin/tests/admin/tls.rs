@@ -80,11 +80,7 @@ impl Certificates {
 fn certificate_is_required() {
     let files = Certificates::new();
     for phase in [Phase::Running, Phase::Joining] {
-        let service = Service::start(
-            Admin::new().tls(files.tls("trusted")),
-            Mount::OwnPort,
-            phase,
-        );
+        let service = Service::start(Admin::new().tls(files.tls("trusted")), Mount::OwnPort, phase);
         let client = |tls| service.client().with_tls(tls);
         service.assert_rejects(&service.client(), Some(401));
         service.assert_rejects(&client(files.anonymous_client()), None);
@@ -116,11 +112,7 @@ fn token_and_certificate_are_both_required() {
 fn anonymous_tls_client_needs_a_configured_token() {
     let files = Certificates::new();
     for phase in [Phase::Running, Phase::Joining] {
-        let service = Service::start(
-            Admin::new().tls(files.optional_tls()),
-            Mount::OwnPort,
-            phase,
-        );
+        let service = Service::start(Admin::new().tls(files.optional_tls()), Mount::OwnPort, phase);
         let anonymous = service.client().with_tls(files.anonymous_client());
         service.assert_serves_probes(&anonymous);
         service.assert_rejects(&anonymous.with_token(), Some(401));
@@ -154,11 +146,7 @@ fn unusable_certificate_prevents_the_start() {
 #[test]
 fn command_presents_its_certificate_and_verifies_the_replica() {
     let files = Certificates::new();
-    let service = Service::start(
-        admin().tls(files.tls("trusted")),
-        Mount::OwnPort,
-        Phase::Running,
-    );
+    let service = Service::start(admin().tls(files.tls("trusted")), Mount::OwnPort, Phase::Running);
     let hosts = &service.hosts;
     let node = &service.node;
     for name in ["trusted", "trusted.ca", "foreign", "foreign.ca"] {

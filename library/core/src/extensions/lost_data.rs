@@ -40,10 +40,7 @@ pub(crate) struct LostData {
 
 impl LostData {
     pub(crate) fn new(hard_state: &HardState) -> Self {
-        Self {
-            lost_up_to: hard_state.lost_up_to,
-            diverged_at: hard_state.diverged_at,
-        }
+        Self { lost_up_to: hard_state.lost_up_to, diverged_at: hard_state.diverged_at }
     }
 
     /// Returns a hard state with only this extension's fields.

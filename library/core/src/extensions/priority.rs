@@ -18,9 +18,7 @@ pub(crate) struct Priorities {
 impl Priorities {
     pub(crate) fn new(server: &Server) -> Self {
         let interval = INTERVAL_TIMEOUTS * server.election_timeout();
-        Self {
-            no_transfer_before: server.now + interval,
-        }
+        Self { no_transfer_before: server.now + interval }
     }
 
     /// Returns the voter with the highest priority above the leader's, if a transfer is due. The

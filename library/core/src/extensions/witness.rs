@@ -34,9 +34,7 @@ impl Compaction {
 /// cannot persist a new term and therefore cannot acknowledge any entries to a new leader.
 pub(crate) fn update_compactions(server: &Server, peers: &mut Peers) {
     let members = server.membership();
-    let durable = member_value(server, peers, server.log.durable_index(), |peer| {
-        peer.match_index
-    });
+    let durable = member_value(server, peers, server.log.durable_index(), |peer| peer.match_index);
     let on_full_replicas = members.reached_by_enough_full_replicas(durable);
     // The index does not overtake a full replica that has caught up. Under steady writes, a distant
     // one would otherwise never count in `check_successor`.
@@ -110,10 +108,7 @@ pub(crate) fn check_successor(
     };
     let before = full_replicas(server.membership());
     let after = full_replicas(next);
-    let needed = after
-        .len()
-        .min(count_ready(&before, Index::ZERO))
-        .clamp(1, 2);
+    let needed = after.len().min(count_ready(&before, Index::ZERO)).clamp(1, 2);
     if after.len() < next.voting_ids().count() && count_ready(&after, index) < needed {
         return Err(ChangeError::NoEligibleLeader);
     }

@@ -38,11 +38,7 @@ fn complete_chunks_are_shared_and_partial_ones_copied() {
     };
     assert_eq!(share(1, 63, 100), [20, 20, 3, 20]);
     assert_eq!(share(5, 63, 100), [59], "the first index is within a chunk");
-    assert_eq!(
-        share(1, 39, 100),
-        [20, 19],
-        "the last index is within a chunk"
-    );
+    assert_eq!(share(1, 39, 100), [20, 19], "the last index is within a chunk");
     assert_eq!(share(1, 40, 39), [20, 19], "the last chunk does not fit");
     assert_eq!(share(1, 40, 5), [5]);
     assert_eq!(share(1, 40, 0), [1], "at least one entry is returned");

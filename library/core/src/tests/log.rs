@@ -19,10 +19,7 @@ fn entry(index: u64, term: u64, bytes: usize) -> Entry {
 }
 
 fn base_at(index: u64, term: u64) -> SnapshotMeta {
-    SnapshotMeta {
-        position: LogId::new(index, term),
-        ..SnapshotMeta::default()
-    }
+    SnapshotMeta { position: LogId::new(index, term), ..SnapshotMeta::default() }
 }
 
 fn empty() -> Log {
@@ -80,16 +77,14 @@ impl Model {
     }
 
     fn truncate(&mut self, index: u64) {
-        self.entries
-            .retain(|(_, entry)| entry.position.index < index);
+        self.entries.retain(|(_, entry)| entry.position.index < index);
     }
 
     fn begin_after(&mut self, base: LogId) {
         if self.at(base.index) != Some(base) {
             self.entries.clear();
         }
-        self.entries
-            .retain(|(_, entry)| entry.position.index > base.index);
+        self.entries.retain(|(_, entry)| entry.position.index > base.index);
         self.base = base;
     }
 
@@ -158,9 +153,7 @@ impl Pair {
                 let end = last.index + self.random.below(4);
                 let chunk = (last.index + 1..=end).map(|index| entry(index, term, 9));
                 let chunk: Vec<Entry> = chunk.collect();
-                chunk
-                    .iter()
-                    .for_each(|entry| self.model.append(entry.clone()));
+                chunk.iter().for_each(|entry| self.model.append(entry.clone()));
                 self.log.append_all(chunk.into());
             }
             4 if last.index > base.index => {
@@ -226,10 +219,7 @@ impl Pair {
         assert_eq!(cached.is_some(), first >= self.log.cached_from().0);
         if let Some(cached) = cached {
             let expected = self.model.entries(first, end, max_bytes);
-            assert_eq!(
-                *cached, expected,
-                "entries from {first}, limited to {max_bytes} bytes"
-            );
+            assert_eq!(*cached, expected, "entries from {first}, limited to {max_bytes} bytes");
         }
         let from = first.max(self.log.cached_from().0);
         let entries = self.model.entries(from, last, usize::MAX);
@@ -241,12 +231,8 @@ impl Pair {
 #[test]
 fn log_matches_reference_model() {
     for seed in 0..300 {
-        let mut pair = Pair {
-            log: empty(),
-            model: Model::default(),
-            random: Random(seed),
-            last_write: 0,
-        };
+        let mut pair =
+            Pair { log: empty(), model: Model::default(), random: Random(seed), last_write: 0 };
         for _ in 0..120 {
             pair.act();
             pair.compare();
@@ -262,11 +248,7 @@ fn sync_of_overwritten_entries_is_ignored() {
     log.append(entry(2, 2, 0));
     log.take_unwritten(WriteId(2));
     log.record_synced(WriteId(1));
-    assert_eq!(
-        log.durable_index().0,
-        1,
-        "entries 2 and 3 of the first write were removed"
-    );
+    assert_eq!(log.durable_index().0, 1, "entries 2 and 3 of the first write were removed");
     log.record_synced(WriteId(2));
     assert_eq!(log.durable_index().0, 2);
 }
@@ -279,11 +261,7 @@ fn conflicting_snapshot_invalidates_pending_writes() {
     assert_eq!(log.last(), LogId::new(2, 3));
     log.append(entry(3, 3, 0));
     log.record_synced(WriteId(1));
-    assert_eq!(
-        log.durable_index().0,
-        2,
-        "the write contained a different entry 3"
-    );
+    assert_eq!(log.durable_index().0, 2, "the write contained a different entry 3");
 }
 
 #[test]
@@ -307,15 +285,9 @@ fn cache_respects_size_limit_but_returns_one_entry() {
     let mut log = empty();
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
-    let mut count = |first, max_bytes| {
-        log.cached(Index(first), max_bytes)
-            .map(|entries| entries.len())
-    };
-    assert_eq!(
-        count(1, 0),
-        Some(1),
-        "one entry is returned regardless of its size"
-    );
+    let mut count =
+        |first, max_bytes| log.cached(Index(first), max_bytes).map(|entries| entries.len());
+    assert_eq!(count(1, 0), Some(1), "one entry is returned regardless of its size");
     assert_eq!(count(1, 3 * one - 1), Some(2));
     assert_eq!(count(1, 3 * one), Some(3));
     assert_eq!(count(5, usize::MAX), Some(0), "no entry after the end");
@@ -342,10 +314,7 @@ fn appending_with_a_gap_panics() {
 fn latest_timestamp_survives_eviction() {
     let mut log = empty();
     let time = 7;
-    log.append(Entry {
-        time,
-        ..entry(1, 1, 0)
-    });
+    log.append(Entry { time, ..entry(1, 1, 0) });
     log.take_unwritten(WriteId(1));
     log.record_synced(WriteId(1));
     log.shrink_cache(0, Index(1));
@@ -369,16 +338,8 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     assert_eq!(applied.terms.len(), SnapshotMeta::TERMS_MAX);
     assert_eq!(applied.position_at(Index(60)), Some(LogId::new(60, 30)));
     assert_eq!(applied.position_at(Index(29)), Some(LogId::new(29, 15)));
-    assert_eq!(
-        applied.position_at(Index(28)),
-        None,
-        "the term is no longer recorded"
-    );
-    assert_eq!(
-        applied.position_at(Index(61)),
-        None,
-        "the entry is after the snapshot"
-    );
+    assert_eq!(applied.position_at(Index(28)), None, "the term is no longer recorded");
+    assert_eq!(applied.position_at(Index(61)), None, "the entry is after the snapshot");
 }
 
 /// A completed sync implies that all earlier writes are durable. If the completion of an earlier
@@ -399,10 +360,7 @@ fn syncs_can_be_reported_in_any_order() {
 
 #[test]
 fn truncation_reverts_several_memberships() {
-    let version = |version| Membership {
-        version,
-        ..Membership::default()
-    };
+    let version = |version| Membership { version, ..Membership::default() };
     let mut log = log_with(&[1]);
     for index in [2, 3] {
         log.append(Entry {

@@ -51,23 +51,14 @@ fn majorities_match_brute_force() {
 
 #[test]
 fn joint_quorum_needs_both_majorities() {
-    let halves = [
-        vec![1, 2, 3],
-        vec![3, 4],
-        vec![2, 3, 4, 5],
-        vec![5],
-        vec![1, 2],
-    ];
+    let halves = [vec![1, 2, 3], vec![3, 4], vec![2, 3, 4, 5], vec![5], vec![1, 2]];
     for incoming in &halves {
         for outgoing in &halves {
             let membership = joint(incoming, outgoing);
             for values in all_values(5) {
                 let values: Vec<u64> = [vec![0], values].concat();
                 let both = brute_force(incoming, &values).min(brute_force(outgoing, &values));
-                assert_eq!(
-                    membership.reached_by_quorum(|id| values[id.replica.0 as usize]),
-                    both
-                );
+                assert_eq!(membership.reached_by_quorum(|id| values[id.replica.0 as usize]), both);
             }
         }
     }
@@ -95,10 +86,8 @@ fn replacement_counts_only_among_the_new_voters() {
     for is_promoted in [false, true] {
         let mut membership = with_voters(3);
         membership.members[2].directory_id = Some(old.directory_id);
-        membership.members[2].replacement = Some(Replacement {
-            directory_id: new.directory_id,
-            is_promoted,
-        });
+        membership.members[2].replacement =
+            Some(Replacement { directory_id: new.directory_id, is_promoted });
         let is_quorum_with_1 = |others: &[MemberId]| {
             membership.has_quorum_of(|id| id.replica == ReplicaId(1) || others.contains(&id))
         };

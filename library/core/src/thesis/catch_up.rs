@@ -21,10 +21,7 @@ pub(crate) struct Round {
 impl Round {
     /// Returns a first round, which ends at the next heartbeat.
     pub(crate) fn new(target: Index) -> Self {
-        Self {
-            target,
-            ..Self::default()
-        }
+        Self { target, ..Self::default() }
     }
 }
 

@@ -240,11 +240,7 @@ impl Generator {
                 JoinOutcome::Rejected(reasons[self.below(reasons.len() as u64) as usize].clone())
             }
         };
-        JoinReply {
-            address: self.address(),
-            process: self.number(),
-            outcome,
-        }
+        JoinReply { address: self.address(), process: self.number(), outcome }
     }
 
     fn body(&mut self) -> Body {
@@ -294,20 +290,14 @@ impl Generator {
                     _ => SnapshotOutcome::Rejected,
                 },
             }),
-            6 => Body::Forward(Forward {
-                number: self.number(),
-                proposal: self.proposal(),
-            }),
+            6 => Body::Forward(Forward { number: self.number(), proposal: self.proposal() }),
             7 => Body::ForwardRejected(self.number(), self.rejection()),
             8 => Body::ReadIndex(ReadRound(self.number())),
             9 => Body::ReadIndexReply {
                 round: ReadRound(self.number()),
                 index: Index(self.number()),
             },
-            10 => Body::Removed {
-                committed: self.position(),
-                is_replaced: self.flag(),
-            },
+            10 => Body::Removed { committed: self.position(), is_replaced: self.flag() },
             11 => Body::Heartbeat(Heartbeat {
                 header: self.header(),
                 leader_commit: Index(self.number()),
@@ -335,10 +325,7 @@ impl Generator {
             content: if self.flag() {
                 Content::Streamed(self.number())
             } else {
-                Content::File {
-                    length: self.number(),
-                    checksum: self.number() as u32,
-                }
+                Content::File { length: self.number(), checksum: self.number() as u32 }
             },
             offset: self.number(),
             data: self.payload(),
@@ -381,10 +368,7 @@ fn check_round_trip<T: Codec + PartialEq + std::fmt::Debug>(value: &T) {
     assert_eq!(T::from_bytes(bytes.clone()).as_ref(), Ok(value));
     let mut trailing = BytesMut::from(&bytes[..]);
     trailing.put_u8(0);
-    assert_eq!(
-        T::from_bytes(trailing.freeze()),
-        Err(DecodeError::Trailing(1))
-    );
+    assert_eq!(T::from_bytes(trailing.freeze()), Err(DecodeError::Trailing(1)));
 }
 
 #[test]
@@ -457,9 +441,8 @@ fn random_bytes_never_panic() {
     // The version and the array header, without which decoding would stop at the first byte.
     let prefix = generator.message().to_bytes().slice(..2);
     for _ in 0..20_000 {
-        let mut noise: Vec<u8> = (0..generator.below(120))
-            .map(|_| generator.number() as u8)
-            .collect();
+        let mut noise: Vec<u8> =
+            (0..generator.below(120)).map(|_| generator.number() as u8).collect();
         let _ = Entry::from_bytes(noise.clone().into());
         let _ = Identity::from_bytes(noise.clone().into());
         if let Some(start) = noise.get_mut(..prefix.len()) {
@@ -546,10 +529,7 @@ fn message_encoding_is_stable() {
 fn join_request_encoding_is_stable() {
     let member = Member {
         directory_id: Some(0xf0),
-        replacement: Some(Replacement {
-            directory_id: 0xf1,
-            is_promoted: true,
-        }),
+        replacement: Some(Replacement { directory_id: 0xf1, is_promoted: true }),
         priority: 5,
         metadata: "m".into(),
         ..Member::voter(2, "b")
@@ -585,11 +565,7 @@ fn join_request_encoding_is_stable() {
 #[test]
 fn join_reply_encoding_is_stable() {
     let encode = |outcome| {
-        let reply = JoinReply {
-            address: "a".into(),
-            process: 4,
-            outcome,
-        };
+        let reply = JoinReply { address: "a".into(), process: 4, outcome };
         hex(&Body::JoinReply(reply.into()).to_bytes())
     };
     // JoinReply, address, process
@@ -597,18 +573,12 @@ fn join_reply_encoding_is_stable() {
     let base = Generator::with_seed(7).base();
     let expected = format!("{head}820081{}", hex(&base.to_bytes()));
     assert_eq!(encode(JoinOutcome::Accepted(base)), expected);
-    let no_cluster = JoinOutcome::NoCluster {
-        settings_hash: Some(7),
-        initial_state: None,
-    };
+    let no_cluster = JoinOutcome::NoCluster { settings_hash: Some(7), initial_state: None };
     assert_eq!(encode(no_cluster), format!("{head}82018107"));
     for (code, reason) in join_rejections().into_iter().enumerate() {
         check_round_trip(&reason);
         let encoded = encode(JoinOutcome::Rejected(reason));
-        assert!(
-            encoded.starts_with(&format!("{head}82028182{code:02x}")),
-            "{encoded}"
-        );
+        assert!(encoded.starts_with(&format!("{head}82028182{code:02x}")), "{encoded}");
     }
 }
 
@@ -644,9 +614,7 @@ fn unknown_role_is_rejected() {
 
 /// Returns the golden entry with a seventh field.
 fn entry_with_field(field: &[u8]) -> Bytes {
-    [&[0x87], &golden_entry().to_bytes()[1..], field]
-        .concat()
-        .into()
+    [&[0x87], &golden_entry().to_bytes()[1..], field].concat().into()
 }
 
 #[test]
@@ -658,10 +626,7 @@ fn unknown_field_is_skipped() {
 #[test]
 fn deeply_nested_unknown_field_does_not_overflow_the_stack() {
     let nested = [vec![0x81; 1 << 20], vec![0]].concat();
-    assert_eq!(
-        Entry::from_bytes(entry_with_field(&nested)),
-        Ok(golden_entry())
-    );
+    assert_eq!(Entry::from_bytes(entry_with_field(&nested)), Ok(golden_entry()));
 }
 
 #[test]

@@ -35,24 +35,13 @@ impl TestReplica {
             membership: voters(1..=3),
             ..SnapshotMeta::default()
         };
-        let restored = Restored {
-            base,
-            ..Restored::default()
-        };
+        let restored = Restored { base, ..Restored::default() };
         let raft = Raft::new(config(1), restored, Now::default());
-        Self {
-            raft: raft.expect("timeouts should be valid"),
-            now: 0,
-            sent: Vec::new(),
-            chunks: 0,
-        }
+        Self { raft: raft.expect("timeouts should be valid"), now: 0, sent: Vec::new(), chunks: 0 }
     }
 
     fn now(&self) -> Now {
-        Now {
-            monotonic: self.now,
-            wall: 5,
-        }
+        Now { monotonic: self.now, wall: 5 }
     }
 
     fn step(&mut self, input: Input) {
@@ -60,10 +49,8 @@ impl TestReplica {
         self.raft.step(now, input);
         loop {
             let out = self.raft.outputs(now);
-            self.sent
-                .extend(out.messages.into_iter().map(|message| *message));
-            self.sent
-                .extend(out.acknowledgement.map(|message| *message));
+            self.sent.extend(out.messages.into_iter().map(|message| *message));
+            self.sent.extend(out.acknowledgement.map(|message| *message));
             let mut inputs = Vec::new();
             inputs.extend(out.write.map(|write| Input::Synced(write.id)));
             inputs.extend(out.apply.last().map(Input::Applied));
@@ -72,9 +59,7 @@ impl TestReplica {
             inputs.extend(complete.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
             // Every read from storage fails.
             inputs.extend(
-                out.fetch
-                    .into_iter()
-                    .map(|Fetch { to, .. }| Input::Fetched(to, Vec::new())),
+                out.fetch.into_iter().map(|Fetch { to, .. }| Input::Fetched(to, Vec::new())),
             );
             if inputs.is_empty() {
                 return;
@@ -143,10 +128,7 @@ fn append(prev_log: LogId, entries: Vec<Entry>) -> Body {
 
 fn append_and_commit(prev_log: LogId, entries: Vec<Entry>, leader_commit: u64) -> Body {
     Body::AppendEntries(AppendEntries {
-        header: RequestHeader {
-            rpc_id: RpcId(1),
-            ..RequestHeader::default()
-        },
+        header: RequestHeader { rpc_id: RpcId(1), ..RequestHeader::default() },
         prev_log,
         leader_commit: Index(leader_commit),
         compact_to: Index::ZERO,
@@ -161,21 +143,9 @@ fn malformed_entries_are_not_appended() {
     let at = LogId::new;
     let cases = [
         ("a gap after prev", at(3, 5), vec![entry(5, 5)]),
-        (
-            "a gap between entries",
-            at(3, 5),
-            vec![entry(4, 5), entry(6, 5)],
-        ),
-        (
-            "the same index twice",
-            at(3, 5),
-            vec![entry(4, 5), entry(4, 5)],
-        ),
-        (
-            "a decreasing term",
-            at(3, 5),
-            vec![entry(4, 5), entry(5, 4)],
-        ),
+        ("a gap between entries", at(3, 5), vec![entry(4, 5), entry(6, 5)]),
+        ("the same index twice", at(3, 5), vec![entry(4, 5), entry(4, 5)]),
+        ("a decreasing term", at(3, 5), vec![entry(4, 5), entry(5, 4)]),
         ("a term below prev's", at(3, 5), vec![entry(4, 4)]),
         ("a term above the leader's", at(3, 5), vec![entry(4, 6)]),
         ("the maximum index", at(u64::MAX, 5), vec![entry(0, 5)]),
@@ -259,10 +229,7 @@ fn invalid_snapshot_is_not_stored() {
     let chunk = |index, term| {
         let chunk = InstallSnapshot {
             rpc_id: 1,
-            base: SnapshotMeta {
-                position: LogId::new(index, term),
-                ..SnapshotMeta::default()
-            },
+            base: SnapshotMeta { position: LogId::new(index, term), ..SnapshotMeta::default() },
             content: Content::Streamed(1),
             offset: 0,
             data: Bytes::new(),
@@ -275,11 +242,7 @@ fn invalid_snapshot_is_not_stored() {
         replica.chunks
     };
     assert_eq!(stored(u64::MAX, 5), 0);
-    assert_eq!(
-        stored(10, 6),
-        0,
-        "the snapshot's term is above the sender's"
-    );
+    assert_eq!(stored(10, 6), 0, "the snapshot's term is above the sender's");
     assert_eq!(stored(10, 5), 1, "the snapshot is valid");
 }
 
@@ -289,28 +252,14 @@ fn invalid_snapshot_is_not_stored() {
 fn invalid_membership_is_not_appended() {
     let valid = voters(1..=3);
     let never = Duration::from_nanos(u64::MAX);
-    let timing = Timing {
-        heartbeat: never,
-        election: never,
-    };
+    let timing = Timing { heartbeat: never, election: never };
     let version = u64::MAX;
     let timing = Some(timing);
-    for invalid in [
-        Membership {
-            version,
-            ..valid.clone()
-        },
-        Membership {
-            timing,
-            ..valid.clone()
-        },
-    ] {
+    for invalid in [Membership { version, ..valid.clone() }, Membership { timing, ..valid.clone() }]
+    {
         let mut replica = TestReplica::following();
-        let entry = Entry {
-            kind: EntryKind::Membership,
-            payload: invalid.to_bytes(),
-            ..entry(4, 5)
-        };
+        let entry =
+            Entry { kind: EntryKind::Membership, payload: invalid.to_bytes(), ..entry(4, 5) };
         replica.receive(2, 5, append(LogId::new(3, 5), vec![entry]));
         assert_eq!(replica.raft.last(), LogId::new(3, 5));
         assert_ne!(replica.raft.membership(), &invalid);
@@ -509,8 +458,5 @@ fn no_message_causes_a_panic() {
             }] += 1;
         }
     }
-    assert!(
-        steps_by_state.iter().all(|times| *times > 1_000),
-        "{steps_by_state:?}"
-    );
+    assert!(steps_by_state.iter().all(|times| *times > 1_000), "{steps_by_state:?}");
 }

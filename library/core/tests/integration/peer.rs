@@ -10,11 +10,8 @@ pub fn member_id(id: u64) -> MemberId {
 
 /// Returns the default configuration of a replica.
 pub fn config(id: u64) -> Config {
-    let identity = Identity {
-        cluster: 9,
-        replica: ReplicaId(id),
-        directory_id: member_id(id).directory_id,
-    };
+    let identity =
+        Identity { cluster: 9, replica: ReplicaId(id), directory_id: member_id(id).directory_id };
     Config::new(&identity, 1)
 }
 
@@ -28,12 +25,5 @@ pub fn voters(ids: impl IntoIterator<Item = u64>) -> Membership {
 
 /// Returns a message from replica `from` to replica 1.
 pub fn message(from: u64, term: u64, body: Body) -> Message {
-    Message {
-        cluster: 9,
-        from: member_id(from),
-        to: member_id(1),
-        process: 1,
-        term,
-        body,
-    }
+    Message { cluster: 9, from: member_id(from), to: member_id(1), process: 1, term, body }
 }

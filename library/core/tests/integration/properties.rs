@@ -66,19 +66,9 @@ fn at(monotonic: u64) -> Now {
 fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
     let mut messages = Vec::new();
     loop {
-        let Outputs {
-            messages: sent,
-            write,
-            acknowledgement,
-            apply,
-            ..
-        } = raft.outputs(now);
+        let Outputs { messages: sent, write, acknowledgement, apply, .. } = raft.outputs(now);
         let has_work = write.is_some() || apply != Apply::Nothing;
-        messages.extend(
-            sent.into_iter()
-                .chain(acknowledgement)
-                .map(|message| *message),
-        );
+        messages.extend(sent.into_iter().chain(acknowledgement).map(|message| *message));
         if let Some(write) = write {
             raft.step(now, Input::Synced(write.id));
         }
@@ -146,9 +136,7 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
         messages = drain(&mut first, now);
     }
     let terms = |raft: &Raft| -> Vec<_> {
-        (0..=raft.last().index)
-            .map(|index| raft.term_at(index))
-            .collect()
+        (0..=raft.last().index).map(|index| raft.term_at(index)).collect()
     };
     assert_eq!(terms(&first), terms(&second));
     rounds
@@ -157,9 +145,7 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
 /// Returns the entry terms of a log that spans `count` terms with `length` entries per term. The
 /// terms are `first`, `first + 2`, and so on.
 fn alternating_terms(first: u64, count: u64, length: u64) -> Vec<u64> {
-    (0..count * length)
-        .map(|offset| first + 2 * (offset / length))
-        .collect()
+    (0..count * length).map(|offset| first + 2 * (offset / length)).collect()
 }
 
 #[test]
@@ -170,10 +156,7 @@ fn diverged_logs_converge_in_one_round_per_term() {
         let leader = alternating_terms(2, count, length);
         let follower = alternating_terms(1, count, length);
         let rounds = rounds_to_converge(&leader, &follower);
-        assert!(
-            rounds as u64 <= count + 2,
-            "{count} terms took {rounds} rounds"
-        );
+        assert!(rounds as u64 <= count + 2, "{count} terms took {rounds} rounds");
     }
 }
 
@@ -195,10 +178,7 @@ fn stale_rejection_never_lowers_match_index() {
     let leader = alternating_terms(2, 9, 3);
     let follower = alternating_terms(1, 9, 3);
     // Each message has one entry, so many messages are in flight when the rejections arrive.
-    let config = Config {
-        max_message_bytes: 1,
-        ..config(1)
-    };
+    let config = Config { max_message_bytes: 1, ..config(1) };
     let mut first = replica_of(config, &leader, at(0));
     let now = at(first.deadline().unwrap());
     let mut second = replica(2, &follower, now);
@@ -260,10 +240,7 @@ fn invalid_timeouts_are_rejected() {
         ("more than an hour", timing(50, 3_600_001), false),
         (
             "overflows when doubled",
-            Timing {
-                heartbeat: Duration::MAX,
-                election: Duration::MAX,
-            },
+            Timing { heartbeat: Duration::MAX, election: Duration::MAX },
             false,
         ),
     ];
@@ -288,14 +265,7 @@ fn promise_after_startup_lasts_at_most_an_hour() {
     let longest = Duration::MAX;
     let drift = Duration::ZERO;
     let leases = Some(Leases { longest, drift });
-    let mut raft = replica_of(
-        Config {
-            leases,
-            ..config(1)
-        },
-        &[1],
-        at(1),
-    );
+    let mut raft = replica_of(Config { leases, ..config(1) }, &[1], at(1));
     raft.step(at(3_500_000_000_000), Input::Wake);
     assert_eq!(raft.state(), State::Follower);
     raft.step(at(3_700_000_000_000), Input::Wake);
@@ -339,10 +309,7 @@ fn fingerprint(raft: &Raft) -> u64 {
 fn fingerprints_do_not_depend_on_the_time() {
     let fresh = |shift| fingerprint(&replica(1, &[1, 1], at(shift)));
     assert_eq!(fresh(1000), fresh(5_000_000));
-    assert_eq!(
-        fingerprint(&busy_leader(1000)),
-        fingerprint(&busy_leader(5_000_000))
-    );
+    assert_eq!(fingerprint(&busy_leader(1000)), fingerprint(&busy_leader(5_000_000)));
 }
 
 #[test]
@@ -359,21 +326,12 @@ fn fingerprints_differ_for_states_that_behave_differently() {
     synced.outputs(at(0));
     let states = [
         ("untouched", later(0, Input::Wake)),
-        (
-            "closer to its election timeout",
-            later(1_000_000, Input::Wake),
-        ),
+        ("closer to its election timeout", later(1_000_000, Input::Wake)),
         ("pre-candidate", later(900_000_000, Input::Wake)),
         ("with a full disk", later(0, Input::HasDiskSpace(false))),
         ("with a read", later(0, Input::Read(1))),
-        (
-            "with a longer log",
-            fingerprint(&replica(1, &[1, 1, 1], at(1000))),
-        ),
-        (
-            "with another term",
-            fingerprint(&replica(1, &[1, 2], at(1000))),
-        ),
+        ("with a longer log", fingerprint(&replica(1, &[1, 1, 1], at(1000)))),
+        ("with another term", fingerprint(&replica(1, &[1, 2], at(1000)))),
         ("leading", fingerprint(&leader)),
         ("leading and synced", fingerprint(&synced)),
     ];
@@ -461,11 +419,7 @@ fn acknowledgment_of(message: &Message) -> Option<Message> {
 fn election_timeouts_differ_by_replica_process_and_round() {
     let mut waits = BTreeSet::new();
     for (id, process) in (1..=3).flat_map(|id| (1..=4).map(move |process| (id, process))) {
-        let config = Config {
-            process,
-            seed: 7,
-            ..config(id)
-        };
+        let config = Config { process, seed: 7, ..config(id) };
         let mut restored = Restored::default();
         restored.base.membership = voters(1..=3);
         let mut raft = Raft::new(config, restored, at(0)).expect("timeouts should be valid");
@@ -496,10 +450,7 @@ fn election_timeout_doubles_without_a_leader() {
             sent_at: Instant::ZERO,
             timeout_estimate: Duration::ZERO,
         };
-        raft.step(
-            now,
-            Input::Message(message(2, term, Body::RequestVote(vote)).into()),
-        );
+        raft.step(now, Input::Message(message(2, term, Body::RequestVote(vote)).into()));
         let wait = raft.deadline().unwrap() - now.monotonic;
         let range = times * timeout..2 * times * timeout;
         assert!(range.contains(&wait), "{wait} in term {term}");
@@ -513,10 +464,7 @@ fn election_timeout_doubles_without_a_leader() {
         acknowledged: None,
         entries: Arc::default(),
     };
-    raft.step(
-        now,
-        Input::Message(message(2, 6, Body::AppendEntries(append)).into()),
-    );
+    raft.step(now, Input::Message(message(2, 6, Body::AppendEntries(append)).into()));
     assert!(
         raft.deadline().unwrap() - now.monotonic < 2 * timeout,
         "the timeout should reset once there is a leader"

@@ -37,10 +37,7 @@ fn leader(base: u64) -> (Raft, Now) {
     };
     let mut raft =
         Raft::new(config(1), restored, Now::default()).expect("timeouts should be valid");
-    let now = Now {
-        monotonic: raft.deadline().unwrap(),
-        wall: 0,
-    };
+    let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
     raft.step(now, Input::Wake);
     while raft.state() != State::Leader {
         let out = raft.outputs(now);
@@ -84,11 +81,8 @@ fn reply_to(raft: &mut Raft, now: Now, request: Message) {
 #[test]
 fn failed_fetch_is_not_retried_immediately() {
     let (mut raft, now) = leader(0);
-    let fetch = raft
-        .outputs(now)
-        .fetch
-        .pop()
-        .expect("leader should fetch the follower's missing entries");
+    let fetch =
+        raft.outputs(now).fetch.pop().expect("leader should fetch the follower's missing entries");
     let to = fetch.to;
     let entries = Vec::new();
     raft.step(now, Input::Fetched(to, entries));
@@ -116,18 +110,9 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
     assert_eq!(acknowledge(5).fetch.len(), 1);
     acknowledge(last);
     let proposal = Proposal::new(EntryKind::Command, 0, Bytes::new());
-    raft.step(
-        now,
-        Input::Propose {
-            number: 1,
-            proposal,
-        },
-    );
+    raft.step(now, Input::Propose { number: 1, proposal });
     let sent = raft.outputs(now).messages;
     let has_entries =
         |body: &Body| matches!(body, Body::AppendEntries(append) if !append.entries.is_empty());
-    assert!(
-        sent.iter().any(|message| has_entries(&message.body)),
-        "{sent:?}"
-    );
+    assert!(sent.iter().any(|message| has_entries(&message.body)), "{sent:?}");
 }

@@ -6,10 +6,7 @@ use littleraft_core::{Entry, EntryKind, Index, Input, LogId, Now, Raft, Restored
 
 use crate::peer::{config, message, voters};
 
-const NOW: Now = Now {
-    monotonic: 0,
-    wall: 0,
-};
+const NOW: Now = Now { monotonic: 0, wall: 0 };
 
 /// Returns replica 1 of a three-replica cluster. It follows replica 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
@@ -17,15 +14,8 @@ fn replica(witness: bool) -> Raft {
     membership.members[0].witness = witness;
     let mut config = config(1);
     config.witness = witness;
-    let base = SnapshotMeta {
-        position: LogId::default(),
-        membership,
-        ..SnapshotMeta::default()
-    };
-    let restored = Restored {
-        base,
-        ..Restored::default()
-    };
+    let base = SnapshotMeta { position: LogId::default(), membership, ..SnapshotMeta::default() };
+    let restored = Restored { base, ..Restored::default() };
     let mut raft = Raft::new(config, restored, NOW).expect("timeouts should be valid");
     let append = AppendEntries {
         header: RequestHeader::default(),

@@ -52,8 +52,7 @@ impl Dashboard {
     pub fn peers(self, urls: impl IntoIterator<Item = impl ToString>) -> Self {
         let urls: Vec<String> = urls.into_iter().map(|url| url.to_string()).collect();
         let host = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.to_owned());
-        self.allow_hosts(urls.iter().filter_map(host))
-            .custom_peers(FixedPeers(urls))
+        self.allow_hosts(urls.iter().filter_map(host)).custom_peers(FixedPeers(urls))
     }
 
     /// Merges the dashboards that `peers` finds into this one.
@@ -66,8 +65,7 @@ impl Dashboard {
     /// `localhost` are always accepted. Other names are rejected, because a website could otherwise
     /// read the dashboard by resolving its own name to this address (DNS rebinding).
     pub fn allow_hosts(mut self, names: impl IntoIterator<Item = impl ToString>) -> Self {
-        self.hosts
-            .extend(names.into_iter().map(|name| name.to_string()));
+        self.hosts.extend(names.into_iter().map(|name| name.to_string()));
         self
     }
 

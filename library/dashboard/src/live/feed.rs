@@ -32,9 +32,7 @@ impl<T: Send + Sync + 'static> Feed<T> {
 
     pub fn has_subscribers(&self) -> bool {
         let sender = &self.0.lock().sender;
-        sender
-            .as_ref()
-            .is_some_and(|sender| sender.receiver_count() > 0)
+        sender.as_ref().is_some_and(|sender| sender.receiver_count() > 0)
     }
 
     pub fn publish(&self, item: T, is_retained: bool) {

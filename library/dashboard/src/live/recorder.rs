@@ -61,10 +61,7 @@ struct Queued {
 
 impl Default for Recorder {
     fn default() -> Self {
-        Self(Arc::new(Shared {
-            reports: Feed::new(HISTORY_MAX),
-            queued: Mutex::default(),
-        }))
+        Self(Arc::new(Shared { reports: Feed::new(HISTORY_MAX), queued: Mutex::default() }))
     }
 }
 
@@ -129,11 +126,7 @@ impl Shared {
         let mut throughput = Throughput::default();
         let mut latest = None;
         while wakeups.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
-            let Queued {
-                events,
-                syncs,
-                has_stopped,
-            } = take(&mut *self.queued.lock());
+            let Queued { events, syncs, has_stopped } = take(&mut *self.queued.lock());
             latest = status().or_else(|| latest.take().map(without_role));
             let Some(status) = &latest else { continue };
             let figures = throughput.update(status.committed, syncs);

@@ -35,10 +35,7 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Creates the estimator of a replica whose log ends at `last` at startup.
     pub(crate) fn new(last: u64) -> Self {
-        Self {
-            catch_up_end: last,
-            ..Self::default()
-        }
+        Self { catch_up_end: last, ..Self::default() }
     }
 
     /// Records that a batch of entries ending with `entry` was written to the local log.

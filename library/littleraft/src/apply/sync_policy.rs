@@ -70,11 +70,7 @@ impl SyncPolicy {
         bytes: usize,
         free_bytes: Option<u64>,
     ) -> Result<(), StopReason> {
-        let Retention {
-            tail_entries,
-            tail_bytes,
-            ..
-        } = self.retention;
+        let Retention { tail_entries, tail_bytes, .. } = self.retention;
         self.remove_staged(state);
         self.new_entries += entries;
         self.new_bytes += bytes as u64;
@@ -117,9 +113,7 @@ impl SyncPolicy {
             if !mem::replace(&mut self.has_warned, true) {
                 self.workers.warn(NOT_SYNCED.into());
             }
-            self.workers
-                .status
-                .set_snapshot_error(Some(NOT_SYNCED.into()));
+            self.workers.status.set_snapshot_error(Some(NOT_SYNCED.into()));
         }
         Ok(())
     }
@@ -141,9 +135,7 @@ impl SyncPolicy {
         if self.received.take_if(|index| *index <= durable).is_some()
             && let Err(error) = self.files.remove_up_to(durable)
         {
-            self.workers.warn(format!(
-                "cannot remove an obsolete received snapshot: {error}"
-            ));
+            self.workers.warn(format!("cannot remove an obsolete received snapshot: {error}"));
         }
     }
 }

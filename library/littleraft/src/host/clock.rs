@@ -11,10 +11,7 @@ const MONOTONIC_START: Duration = Duration::from_secs(60 * 60);
 /// Reads both clocks.
 pub(super) fn now() -> Now {
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    Now {
-        monotonic: monotonic(),
-        wall: since_1970.map_or(0, |since| since.as_nanos() as u64),
-    }
+    Now { monotonic: monotonic(), wall: since_1970.map_or(0, |since| since.as_nanos() as u64) }
 }
 
 /// Returns monotonic time in nanoseconds. Unlike `Instant`, this clock advances while the host is

@@ -35,10 +35,7 @@ impl EventCollector {
     pub(super) fn collect(&mut self, core: &mut Core, raft_events: Vec<RaftEvent>) {
         let Core { raft, events, .. } = core;
         events.extend(
-            raft_events
-                .into_iter()
-                .filter(|event| self.should_report(event))
-                .map(Event::Raft),
+            raft_events.into_iter().filter(|event| self.should_report(event)).map(Event::Raft),
         );
 
         let membership = raft.membership();
@@ -47,18 +44,14 @@ impl EventCollector {
         }
 
         let stalled = raft.followers().filter(|follower| follower.is_stalled);
-        let previous = mem::replace(
-            &mut self.stalled,
-            stalled.map(|follower| follower.id.replica).collect(),
-        );
+        let previous =
+            mem::replace(&mut self.stalled, stalled.map(|follower| follower.id.replica).collect());
         let new = self.stalled.iter().filter(|id| !previous.contains(id));
         events.extend(new.copied().map(Event::FollowerStalled));
 
         // The backoff between elections does not count.
         let timeout = raft.election_timeout();
-        self.lowest_timeout = self
-            .lowest_timeout
-            .clamp(raft.config().timing.election, timeout);
+        self.lowest_timeout = self.lowest_timeout.clamp(raft.config().timing.election, timeout);
         if timeout >= 2 * self.lowest_timeout && raft.leader().is_some() {
             self.lowest_timeout = timeout;
             events.push(Event::TimeoutDoubled(timeout));

@@ -35,12 +35,7 @@ struct ProposedWake {
 
 impl LeaderTimers {
     pub(super) fn new(digest_interval: Option<Duration>) -> Self {
-        Self {
-            digest_interval,
-            digest_at: None,
-            has_member_returned: false,
-            last_wake: None,
-        }
+        Self { digest_interval, digest_at: None, has_member_returned: false, last_wake: None }
     }
 
     /// Discards the timers of the previous term.
@@ -52,37 +47,27 @@ impl LeaderTimers {
     /// Compares soon, because the member may have been restored from a copy of its data directory.
     pub(super) fn handle_member_return(&mut self, core: &Core) {
         self.has_member_returned = true;
-        self.digest_at = self
-            .digest_at
-            .map(|at| at.min(after(core.now, COMPARISON_DELAY)));
+        self.digest_at = self.digest_at.map(|at| at.min(after(core.now, COMPARISON_DELAY)));
     }
 
     /// Returns when [`fire`](Self::fire) is due.
     pub(super) fn deadline(&self, core: &Core, applied: &Applied) -> Option<u64> {
-        self.digest_at
-            .into_iter()
-            .chain(self.wake_at(core, applied))
-            .min()
+        self.digest_at.into_iter().chain(self.wake_at(core, applied)).min()
     }
 
     pub(super) fn fire(&mut self, core: &mut Core, applied: &Applied) {
         if is_due(self.digest_at, core.now) {
             self.schedule_comparison(core);
             if mem::take(&mut self.has_member_returned) || applied.is_comparison_due {
-                let followers = core
-                    .raft
-                    .followers()
-                    .filter_map(|follower| follower.process);
+                let followers = core.raft.followers().filter_map(|follower| follower.process);
                 let processes = followers.chain([core.raft.config().process]).collect();
                 core.propose_internal(EntryKind::Digest, DigestCommand::Take(processes).to_bytes());
             }
         }
         if is_due(self.wake_at(core, applied), core.now) {
             let retry_at = after(core.now, WAKE_RETRY_DELAY);
-            self.last_wake = applied.next_deadline.map(|cluster_time| ProposedWake {
-                cluster_time,
-                retry_at,
-            });
+            self.last_wake =
+                applied.next_deadline.map(|cluster_time| ProposedWake { cluster_time, retry_at });
             // The entry carries the current time to all replicas.
             core.propose_internal(EntryKind::Wake, Bytes::new());
         }
@@ -96,13 +81,8 @@ impl LeaderTimers {
     /// Returns the monotonic time at which the leader fires the state machine's timer.
     fn wake_at(&self, core: &Core, applied: &Applied) -> Option<u64> {
         let cluster_time = applied.next_deadline.filter(|_| core.is_leader())?;
-        let due = core
-            .now
-            .monotonic
-            .saturating_add(cluster_time.saturating_sub(core.now.wall));
-        let proposed = self
-            .last_wake
-            .filter(|wake| wake.cluster_time == cluster_time);
+        let due = core.now.monotonic.saturating_add(cluster_time.saturating_sub(core.now.wall));
+        let proposed = self.last_wake.filter(|wake| wake.cluster_time == cluster_time);
         Some(due.max(proposed.map_or(0, |wake| wake.retry_at)))
     }
 }

@@ -28,8 +28,7 @@ impl PauseDetector {
         } else if self.deferred_until.is_none() {
             self.deferred_until = Some(now.monotonic + heartbeat);
         }
-        self.deferred_until
-            .is_some_and(|until| now.monotonic < until)
+        self.deferred_until.is_some_and(|until| now.monotonic < until)
     }
 }
 
@@ -46,12 +45,7 @@ mod tests {
         node.replica.inbox().deliver(heartbeat());
         node.advance(node.time_to_deadline());
         assert_eq!(node.status().leader, Some(heartbeat().from.replica));
-        assert!(
-            !node
-                .take_sent()
-                .iter()
-                .any(|body| matches!(body, Body::RequestVote(_)))
-        );
+        assert!(!node.take_sent().iter().any(|body| matches!(body, Body::RequestVote(_))));
     }
 
     #[test]

@@ -43,11 +43,8 @@ impl Peers {
         } else {
             JoinOutcome::Rejected(JoinRejection::NoLeader)
         };
-        let reply = JoinReply {
-            address: request.address.clone(),
-            process: message.process,
-            outcome,
-        };
+        let reply =
+            JoinReply { address: request.address.clone(), process: message.process, outcome };
         let reply = core.raft.message(joiner, Body::JoinReply(reply.into()));
         core.messages.push(reply);
         if let Some(leader) = forward_to {
@@ -79,10 +76,7 @@ impl Peers {
         };
         let id = joiner.replica;
         let address = &request.address;
-        self.warn(
-            core,
-            format!("cannot admit replica {id} at {address}: {reason}"),
-        );
+        self.warn(core, format!("cannot admit replica {id} at {address}: {reason}"));
         reason
     }
 
@@ -107,20 +101,14 @@ pub(crate) fn plan_change(
 ) -> Result<Change, JoinRejection> {
     let is_here = |member: &&Member| is_same_address(&member.address, &request.address);
     let listed = membership.member(joiner.replica);
-    let at_address = listed
-        .filter(is_here)
-        .or(membership.members.iter().find(is_here));
+    let at_address = listed.filter(is_here).or(membership.members.iter().find(is_here));
     if listed.or(at_address).is_none() && !request.may_add {
         return Err(JoinRejection::NotListed);
     }
     // An operator who has added a member has consented to it, as in etcd.
     let is_expected =
         request.may_add && at_address.is_some_and(|member| member.directory_id.is_none());
-    if request
-        .token_hash
-        .is_some_and(|hash| hash != membership.token_hash)
-        && !is_expected
-    {
+    if request.token_hash.is_some_and(|hash| hash != membership.token_hash) && !is_expected {
         return Err(JoinRejection::Token);
     }
     match (at_address, listed) {

@@ -29,10 +29,7 @@ pub(crate) struct ClusterClock {
 impl ClusterClock {
     /// Starts at the wall-clock time, or at the time of the newest entry if that is later.
     pub(crate) fn new(now: Now, newest: u64) -> Self {
-        Self {
-            time: now.wall.max(newest),
-            at: now,
-        }
+        Self { time: now.wall.max(newest), at: now }
     }
 
     /// Advances the clock, and returns `now` with cluster time in place of the wall clock.
@@ -42,15 +39,10 @@ impl ClusterClock {
             self.log_jump(now, elapsed);
             let time = self.time.saturating_add(elapsed);
             let max_correction = elapsed / CORRECTION;
-            self.time = now
-                .wall
-                .clamp(time - max_correction, time.saturating_add(max_correction));
+            self.time = now.wall.clamp(time - max_correction, time.saturating_add(max_correction));
             self.at = now;
         }
-        Now {
-            wall: self.time - self.time % RESOLUTION,
-            ..now
-        }
+        Now { wall: self.time - self.time % RESOLUTION, ..now }
     }
 
     /// Returns the offset of cluster time from the monotonic clock, in nanoseconds.
@@ -87,10 +79,7 @@ mod tests {
     /// Returns the cluster time after each second, when the wall clock jumps by `offset` at the
     /// start.
     fn times(offset: i64, seconds: u64) -> Vec<u64> {
-        let started_at = Now {
-            monotonic: 5,
-            wall: 100 * HOUR,
-        };
+        let started_at = Now { monotonic: 5, wall: 100 * HOUR };
         let mut clock = ClusterClock::new(started_at, 0);
         let after = |second: u64| Now {
             monotonic: started_at.monotonic + second * SECOND,
@@ -117,22 +106,12 @@ mod tests {
 
     #[test]
     fn startup_uses_wall_clock_but_never_goes_backwards() {
-        let now = Now {
-            monotonic: 5,
-            wall: 100 * HOUR,
-        };
+        let now = Now { monotonic: 5, wall: 100 * HOUR };
         assert_eq!(ClusterClock::new(now, HOUR).tick(now).wall, 100 * HOUR);
         let mut clock = ClusterClock::new(now, 101 * HOUR);
         assert_eq!(clock.tick(now).wall, 101 * HOUR);
-        let later = Now {
-            monotonic: now.monotonic + 10 * SECOND,
-            wall: now.wall + 10 * SECOND,
-        };
+        let later = Now { monotonic: now.monotonic + 10 * SECOND, wall: now.wall + 10 * SECOND };
         let time = clock.tick(later).wall;
-        assert_eq!(
-            time,
-            101 * HOUR + 9 * SECOND,
-            "the clock should keep advancing"
-        );
+        assert_eq!(time, 101 * HOUR + 9 * SECOND, "the clock should keep advancing");
     }
 }

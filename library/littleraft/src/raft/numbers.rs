@@ -14,12 +14,7 @@ impl NumberGenerator {
     /// rather than from stored state, because a disk may be copied or wiped.
     pub(crate) fn pair(random: u32) -> (Self, Self) {
         let first = u64::from(random >> 1) << 32;
-        (
-            Self { last: first },
-            Self {
-                last: first + (1 << 62),
-            },
-        )
+        (Self { last: first }, Self { last: first + (1 << 62) })
     }
 
     /// Returns the next number. When the counter overflows, the prefix advances.

@@ -35,12 +35,8 @@ impl Repairer {
     fn newest_intact_snapshot(&self, directory_id: u64) -> Result<SnapshotMeta, StorageError> {
         let store =
             SnapshotStore::open(self.disk.clone(), &self.dir.join("snapshots"), directory_id);
-        let newest = store
-            .and_then(|store| store.newest(LogId::default()))
-            .map_err(StorageError::fatal)?;
-        Ok(newest
-            .snapshot
-            .map(|snapshot| snapshot.base().clone())
-            .unwrap_or_default())
+        let newest =
+            store.and_then(|store| store.newest(LogId::default())).map_err(StorageError::fatal)?;
+        Ok(newest.snapshot.map(|snapshot| snapshot.base().clone()).unwrap_or_default())
     }
 }

@@ -54,12 +54,7 @@ pub(crate) struct RepairRecord {
 impl MemberFile {
     /// Creates the file of a member that has never been repaired.
     pub(crate) fn new(identity: Identity, members: Membership) -> Self {
-        Self {
-            identity,
-            members,
-            is_mounted: false,
-            repairs: Vec::new(),
-        }
+        Self { identity, members, is_mounted: false, repairs: Vec::new() }
     }
 
     pub(crate) fn others(&self) -> impl Iterator<Item = &Member> {
@@ -69,9 +64,7 @@ impl MemberFile {
 
     /// Returns whether a repair is in progress.
     pub fn is_repairing(&self) -> bool {
-        self.repairs
-            .last()
-            .is_some_and(|last| last.finished_at.is_none())
+        self.repairs.last().is_some_and(|last| last.finished_at.is_none())
     }
 
     /// Returns the repairs that moved data aside during the day before `now`.
@@ -85,12 +78,7 @@ impl MemberFile {
     /// Records the start of a repair, and drops the records that no longer count toward the limit.
     pub fn begin_repair(&mut self, cause: String, started_at: Duration, old_data: Option<String>) {
         self.repairs = self.recent_repairs(started_at).cloned().collect();
-        self.repairs.push(RepairRecord {
-            cause,
-            started_at,
-            finished_at: None,
-            old_data,
-        });
+        self.repairs.push(RepairRecord { cause, started_at, finished_at: None, old_data });
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {

@@ -61,12 +61,7 @@ impl Repairer {
 
     /// Creates the settings like [`new`](Self::new), on the given disk.
     pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>) -> Self {
-        Self {
-            disk,
-            dir: dir.into(),
-            state: None,
-            repairs_per_day: u32::MAX,
-        }
+        Self { disk, dir: dir.into(), state: None, repairs_per_day: u32::MAX }
     }
 }
 

@@ -39,10 +39,7 @@ impl SharedMemberFile {
                     Ok(false) => {}
                     Err(error) => workers.warn(format!("cannot write the member file: {error}")),
                 }
-                workers
-                    .host
-                    .timeout(backoff.advance(), requests.ready())
-                    .await;
+                workers.host.timeout(backoff.advance(), requests.ready()).await;
             }
         }
     }
@@ -76,13 +73,7 @@ littleraft_core::impl_debug!(MemberFileWriter { identity });
 impl MemberFileWriter {
     /// Creates a writer from the member file that was read at startup, which must be this member's.
     pub fn new(repairer: Repairer, identity: Identity, file: Option<MemberFile>) -> Self {
-        Self {
-            repairer,
-            identity,
-            file,
-            written: None,
-            has_failed: false,
-        }
+        Self { repairer, identity, file, written: None, has_failed: false }
     }
 
     pub(crate) fn share(self) -> SharedMemberFile {
@@ -186,10 +177,7 @@ impl MemberFileWriter {
     }
 
     fn end_repair(&self, file: &mut MemberFile, now: Duration) -> Vec<Event> {
-        let Some(repair) = file
-            .repairs
-            .last_mut()
-            .filter(|repair| repair.finished_at.is_none())
+        let Some(repair) = file.repairs.last_mut().filter(|repair| repair.finished_at.is_none())
         else {
             return Vec::new();
         };
@@ -231,11 +219,7 @@ mod tests {
         disk.create_dir("/data".as_ref()).unwrap();
         disk.inaccessible = Some("/data".into());
         let repairer = Repairer::on(Arc::new(disk), "/data");
-        let identity = Identity {
-            cluster: 1,
-            replica: 1.into(),
-            directory_id: 1,
-        };
+        let identity = Identity { cluster: 1, replica: 1.into(), directory_id: 1 };
         let members = Membership::initial([Member {
             directory_id: Some(identity.directory_id),
             ..Member::voter(1, "1")

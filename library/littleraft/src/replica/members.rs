@@ -101,11 +101,9 @@ impl<M: RawStateMachine> Replica<M> {
             return Pending::failed(error);
         }
         let started_at = self.handle.host.monotonic();
-        self.handle
-            .requests
-            .procedure(change.timeout, async move |core, ticket| {
-                change_members(core, ticket, &change, started_at).await
-            })
+        self.handle.requests.procedure(change.timeout, async move |core, ticket| {
+            change_members(core, ticket, &change, started_at).await
+        })
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`, and returns
@@ -133,10 +131,8 @@ impl<M: RawStateMachine> Replica<M> {
             return Pending::failed(error);
         }
         let timeout = status.election_timeout * TRANSFER_TIMEOUTS;
-        self.handle
-            .requests
-            .procedure(timeout, async move |core, ticket| {
-                transfer_leadership(core, ticket, to).await
-            })
+        self.handle.requests.procedure(timeout, async move |core, ticket| {
+            transfer_leadership(core, ticket, to).await
+        })
     }
 }

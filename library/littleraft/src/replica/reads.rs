@@ -61,9 +61,9 @@ impl<M: RawStateMachine> Replica<M> {
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
-        self.handle.requests.read(0, |responder| {
-            Request::Read(state_read(0, responder, |machine, _| f(machine)))
-        })
+        self.handle
+            .requests
+            .read(0, |responder| Request::Read(state_read(0, responder, |machine, _| f(machine))))
     }
 
     /// Reads the state machine once this replica has applied `index`, without contacting the
@@ -121,9 +121,7 @@ impl<M: RawStateMachine> Replica<M> {
             applied,
             since_last_contact,
         };
-        self.handle
-            .requests
-            .local(|responder| ApplyWork::Read(state_read(0, responder, read)))
+        self.handle.requests.local(|responder| ApplyWork::Read(state_read(0, responder, read)))
     }
 
     /// Waits until the closure returns `Some` for the local state machine, and returns that value.
@@ -212,9 +210,7 @@ impl<M: RawStateMachine> Replica<M> {
                 query.len()
             )));
         }
-        self.handle
-            .requests
-            .read(query.len(), |responder| Request::Query(query, responder))
+        self.handle.requests.read(query.len(), |responder| Request::Query(query, responder))
     }
 }
 

@@ -52,11 +52,7 @@ pub struct DigestMismatch {
 impl fmt::Display for DigestMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { index, peer, .. } = self;
-        let majority = if self.is_outvoted {
-            " and the majority"
-        } else {
-            ""
-        };
+        let majority = if self.is_outvoted { " and the majority" } else { "" };
         write!(
             f,
             "the state digest at index {index} differs from that of replica {peer}{majority}; \
@@ -133,16 +129,8 @@ impl Digests {
         }
         let is_outvoted = is_majority(theirs.digest);
         // A third digest must not hide that a majority has agreed in this comparison.
-        if is_outvoted
-            || self
-                .last_mismatch
-                .is_none_or(|last| last.index != ours.index)
-        {
-            self.last_mismatch = Some(DigestMismatch {
-                index: ours.index,
-                peer: by,
-                is_outvoted,
-            });
+        if is_outvoted || self.last_mismatch.is_none_or(|last| last.index != ours.index) {
+            self.last_mismatch = Some(DigestMismatch { index: ours.index, peer: by, is_outvoted });
         }
         is_outvoted
     }
@@ -226,10 +214,7 @@ mod tests {
         for by in [1, 2, 3] {
             digests.record_report(ReplicaId(by), report(9, 1), &three);
         }
-        assert!(
-            digests.is_comparison_due(),
-            "the agreement is about an older state"
-        );
+        assert!(digests.is_comparison_due(), "the agreement is about an older state");
 
         let attempts = (10..).take_while(|index| {
             let is_due = digests.is_comparison_due();
@@ -245,10 +230,9 @@ mod tests {
 
     #[test]
     fn digest_command_round_trips() {
-        for command in [
-            DigestCommand::Take(vec![1, 2]),
-            DigestCommand::Report(ReplicaId(3), report(4, 5)),
-        ] {
+        for command in
+            [DigestCommand::Take(vec![1, 2]), DigestCommand::Report(ReplicaId(3), report(4, 5))]
+        {
             assert_eq!(DigestCommand::from_bytes(command.to_bytes()), Ok(command));
         }
         assert!(DigestCommand::from_bytes(Bytes::from_static(&[7])).is_err());

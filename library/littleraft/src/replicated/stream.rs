@@ -80,18 +80,14 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let mut length = [0; 4];
     stream.read_exact(&mut magic)?;
     if magic != MAGIC {
-        return Err(invalid(
-            "the snapshot is corrupt, or has a different format version",
-        ));
+        return Err(invalid("the snapshot is corrupt, or has a different format version"));
     }
     stream.read_exact(&mut length)?;
     let length = u64::from(u32::from_le_bytes(length));
     let mut sessions = Vec::new();
     stream.take(length).read_to_end(&mut sessions)?;
     Sessions::from_bytes(sessions.into()).map_err(|error| {
-        invalid(&format!(
-            "the snapshot is corrupt: cannot decode its sessions: {error}"
-        ))
+        invalid(&format!("the snapshot is corrupt: cannot decode its sessions: {error}"))
     })
 }
 
@@ -113,14 +109,7 @@ struct TrailerReader {
 
 impl TrailerReader {
     fn new(stream: Box<dyn Read + Send>) -> Self {
-        Self {
-            stream,
-            buffer: Vec::new(),
-            at: 0,
-            ended: false,
-            failure: None,
-            checksum: 0,
-        }
+        Self { stream, buffer: Vec::new(), at: 0, ended: false, failure: None, checksum: 0 }
     }
 
     /// Reads to the end and verifies the checksum.
@@ -157,9 +146,7 @@ impl Read for TrailerReader {
                 None => self.fill(),
             }
         }
-        let count = (self.buffer.len() - self.at)
-            .saturating_sub(TRAILER_BYTES)
-            .min(out.len());
+        let count = (self.buffer.len() - self.at).saturating_sub(TRAILER_BYTES).min(out.len());
         out[..count].copy_from_slice(&self.buffer[self.at..self.at + count]);
         self.checksum = crc32c::crc32c_append(self.checksum, &out[..count]);
         self.at += count;
@@ -213,13 +200,8 @@ mod tests {
 
     fn stream(data: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut snapshot = FullSnapshot {
-            sessions: sessions().to_bytes(),
-            view: data.to_vec(),
-        };
-        snapshot
-            .write_to(&mut out)
-            .expect("writing to memory should succeed");
+        let mut snapshot = FullSnapshot { sessions: sessions().to_bytes(), view: data.to_vec() };
+        snapshot.write_to(&mut out).expect("writing to memory should succeed");
         out
     }
 
@@ -245,10 +227,7 @@ mod tests {
             let mut bad = intact_stream.clone();
             bad[at] ^= 1;
             assert!(read_back(bad).is_err(), "byte {at}");
-            assert!(
-                read_back(intact_stream[..at].to_vec()).is_err(),
-                "truncated at {at}"
-            );
+            assert!(read_back(intact_stream[..at].to_vec()).is_err(), "truncated at {at}");
         }
     }
 

@@ -72,10 +72,7 @@ async fn attempt(
     changes: &Vec<Change>,
     members_version: Option<u64>,
 ) -> Result<(), MembersError> {
-    let proposal = Proposal {
-        members_version,
-        ..Proposal::changes(changes)
-    };
+    let proposal = Proposal { members_version, ..Proposal::changes(changes) };
     let (term, committed) = core.read(|core| (core.raft.term(), core.raft.commit_index()));
     let receipt = core.update(|core| core.propose_change(proposal));
     let appended = async {
@@ -114,11 +111,8 @@ fn check_promotion(raft: &Raft, change: &MemberChange) -> Option<Result<Membersh
     if members.is_empty() {
         return Some(Ok(membership.clone()));
     }
-    members.retain(|id| {
-        !membership
-            .member(*id)
-            .is_some_and(|member| member.promote_when_caught_up)
-    });
+    members
+        .retain(|id| !membership.member(*id).is_some_and(|member| member.promote_when_caught_up));
     (!members.is_empty()).then_some(Err(MembersError::Superseded { members }))
 }
 
@@ -130,14 +124,10 @@ async fn explain_delay(
     last_attempt: u64,
 ) -> MembersError {
     core.host.sleep_until(last_attempt).await;
-    let membership = core
-        .until(|Core { raft, .. }| raft.leader().and(raft.settled_membership()).cloned())
-        .await;
+    let membership =
+        core.until(|Core { raft, .. }| raft.leader().and(raft.settled_membership()).cloned()).await;
     let members = awaited_voters(change, &membership);
-    let promotions = members
-        .iter()
-        .flat_map(|id| membership.promotion(*id))
-        .collect();
+    let promotions = members.iter().flat_map(|id| membership.promotion(*id)).collect();
     match attempt(core, &promotions, Some(membership.version)).await {
         Err(MembersError::Rejected(why)) => MembersError::NotCaughtUp { members, why },
         _ => std::future::pending().await,
@@ -161,9 +151,7 @@ fn awaited_voters(change: &MemberChange, membership: &Membership) -> Vec<Replica
         Change::Add(member) if member.role == Some(Role::Voter) => Some(member.id),
         _ => None,
     });
-    added
-        .filter(|id| change.awaits_voters && !membership.is_voter(*id))
-        .collect()
+    added.filter(|id| change.awaits_voters && !membership.is_voter(*id)).collect()
 }
 
 fn to_error(rejection: Rejection, expected_version: Option<u64>) -> MembersError {
@@ -176,10 +164,9 @@ fn to_error(rejection: Rejection, expected_version: Option<u64>) -> MembersError
         Rejection::DiskFull => Unavailable::DiskFull.into(),
         Rejection::Change(ChangeError::InProgress) => Unavailable::ChangeInProgress.into(),
         Rejection::Change(error) => MembersError::Rejected(error),
-        Rejection::VersionMismatch(found) => MembersError::VersionMismatch {
-            expected: expected_version.unwrap_or_default(),
-            found,
-        },
+        Rejection::VersionMismatch(found) => {
+            MembersError::VersionMismatch { expected: expected_version.unwrap_or_default(), found }
+        }
         // An unrecognized rejection does not guarantee that nothing was changed.
         _ => MembersError::Unknown,
     }

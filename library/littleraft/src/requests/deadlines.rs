@@ -50,10 +50,7 @@ impl Deadlines {
         let later = self.tickets.split_off(&(now + 1));
         let due = mem::replace(&mut self.tickets, later);
         self.count -= due.values().map(Vec::len).sum::<usize>();
-        due.into_values()
-            .flatten()
-            .filter(|ticket| !ticket.is_over())
-            .collect()
+        due.into_values().flatten().filter(|ticket| !ticket.is_over()).collect()
     }
 }
 

@@ -27,11 +27,7 @@ pub(crate) struct LeaderQueries {
 
 impl LeaderQueries {
     pub(crate) fn new() -> Self {
-        Self {
-            sent: BTreeMap::new(),
-            repeat_at: 0,
-            received: Limit::standard(),
-        }
+        Self { sent: BTreeMap::new(), repeat_at: 0, received: Limit::standard() }
     }
 
     pub(crate) fn send(
@@ -68,8 +64,7 @@ impl LeaderQueries {
     }
 
     pub(crate) fn forget_expired(&mut self) {
-        self.sent
-            .retain(|_, (_, responder)| !responder.ticket().is_over());
+        self.sent.retain(|_, (_, responder)| !responder.ticket().is_over());
     }
 
     /// Returns the read that answers a query. At the limit, its sender has to repeat the query.

@@ -21,11 +21,7 @@ pub(crate) struct Reads<M> {
 
 impl<M> Reads<M> {
     pub(crate) fn new() -> Self {
-        Self {
-            unsent: Vec::new(),
-            sent: BTreeMap::new(),
-            confirmed: VecDeque::new(),
-        }
+        Self { unsent: Vec::new(), sent: BTreeMap::new(), confirmed: VecDeque::new() }
     }
 
     /// Adds a read that needs a read index.
@@ -55,17 +51,13 @@ impl<M> Reads<M> {
     /// Adds a read that is served once its index is applied, regardless of leader changes.
     pub(crate) fn await_index(&mut self, read: StateRead<M>) {
         set_timeout_error(&read, Unavailable::NotReached(read.index));
-        let position = self
-            .confirmed
-            .partition_point(|other| other.index <= read.index);
+        let position = self.confirmed.partition_point(|other| other.index <= read.index);
         self.confirmed.insert(position, read);
     }
 
     /// Takes the reads whose index is at most `applying`, the last index passed to the applier.
     pub(crate) fn take_ready(&mut self, applying: u64) -> impl Iterator<Item = StateRead<M>> {
-        let count = self
-            .confirmed
-            .partition_point(|read| read.index <= applying);
+        let count = self.confirmed.partition_point(|read| read.index <= applying);
         self.confirmed
             .drain(..count)
             .inspect(|read| set_timeout_error(read, Unavailable::MachineBusy))

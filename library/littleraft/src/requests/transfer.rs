@@ -15,9 +15,7 @@ pub(crate) async fn transfer_leadership(
     ticket: &Ticket,
     to: Option<ReplicaId>,
 ) -> Result<ReplicaId, TransferError> {
-    let former = core
-        .read(|core| core.raft.leader())
-        .ok_or(Unavailable::NoLeader)?;
+    let former = core.read(|core| core.raft.leader()).ok_or(Unavailable::NoLeader)?;
     let timeout = core.read(|core| transfer_timeout(core, to));
     ticket.set_timeout_error(Failure::Unknown(UnknownCause::Timeout));
     core.update(|core| core.step(Input::TransferLeadership(to)));
@@ -31,10 +29,8 @@ pub(crate) async fn transfer_leadership(
 /// Allows one election timeout for the target to catch up, and one for the election. A follower
 /// allows a third one for its request.
 fn transfer_timeout(core: &Core, to: Option<ReplicaId>) -> Duration {
-    let targets = core
-        .raft
-        .followers()
-        .filter(|follower| to.is_none_or(|to| to == follower.id.replica));
+    let targets =
+        core.raft.followers().filter(|follower| to.is_none_or(|to| to == follower.id.replica));
     let longest = targets
         .map(|follower| follower.election_timeout)
         .fold(core.raft.election_timeout(), Duration::max);

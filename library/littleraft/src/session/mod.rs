@@ -66,11 +66,7 @@ pub struct Session {
 
 impl Session {
     pub(crate) fn registered(id: u64) -> Self {
-        Self {
-            id,
-            next: 1,
-            open: BTreeSet::new(),
-        }
+        Self { id, next: 1, open: BTreeSet::new() }
     }
 
     /// Returns the id of the session. It is derived from the cluster's random id, so the session is
@@ -88,10 +84,7 @@ impl Session {
         RequestId {
             session: self.id,
             number,
-            settled: *self
-                .open
-                .first()
-                .expect("set should contain the new number"),
+            settled: *self.open.first().expect("set should contain the new number"),
         }
     }
 

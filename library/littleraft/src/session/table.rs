@@ -31,10 +31,7 @@ pub enum SessionCommand {
     Register,
     /// Applies a session's command exactly once.
     #[n(1)]
-    RequestId(
-        #[n(0)] RequestId,
-        #[cbor(n(1), with = "codec::payload")] Bytes,
-    ),
+    RequestId(#[n(0)] RequestId, #[cbor(n(1), with = "codec::payload")] Bytes),
 }
 
 /// All sessions of a cluster.
@@ -97,10 +94,7 @@ impl Sessions {
     /// Registers a session at `index`. If there are then more than `max_sessions` sessions, evicts
     /// the least recently used session.
     pub fn register(&mut self, id: u64, index: u64, max_sessions: usize) {
-        let state = SessionState {
-            used: index,
-            ..SessionState::default()
-        };
+        let state = SessionState { used: index, ..SessionState::default() };
         self.by_id.insert(id, state);
         self.by_use.insert(index, id);
         while self.by_id.len() > max_sessions {
@@ -121,9 +115,7 @@ impl Sessions {
         request_id: RequestId,
         checksum: u32,
     ) -> Result<Option<Option<Bytes>>, ProposeError> {
-        let RequestId {
-            session, number, ..
-        } = request_id;
+        let RequestId { session, number, .. } = request_id;
         let state = self.by_id.get_mut(&session);
         let state = state.ok_or(ProposeError::SessionExpired { session })?;
         self.by_use.remove(&state.used);
@@ -188,11 +180,8 @@ impl Sessions {
     /// `newest` response is kept if it fits within the limit.
     fn discard_responses(&mut self, newest: RequestId) {
         for id in self.by_use.values() {
-            let responses = self
-                .by_id
-                .get_mut(id)
-                .into_iter()
-                .flat_map(|state| &mut state.responses);
+            let responses =
+                self.by_id.get_mut(id).into_iter().flat_map(|state| &mut state.responses);
             for (number, cached) in responses {
                 let is_newest = (*id, *number) == (newest.session, newest.number);
                 if self.bytes > if is_newest { BYTES_MAX } else { BYTES_MAX / 2 } {
@@ -214,10 +203,7 @@ impl SessionState {
         self.settled = self.settled.max(number);
         let retained = self.responses.split_off(&self.settled);
         let settled = std::mem::replace(&mut self.responses, retained);
-        (
-            settled.len(),
-            settled.values().map(CachedResponse::bytes).sum(),
-        )
+        (settled.len(), settled.values().map(CachedResponse::bytes).sum())
     }
 }
 
@@ -274,11 +260,7 @@ mod tests {
     const SESSIONS_MAX: usize = 4;
 
     fn request_id(session: u64, number: u64, settled: u64) -> RequestId {
-        RequestId {
-            session,
-            number,
-            settled,
-        }
+        RequestId { session, number, settled }
     }
 
     /// Applies a command like the applier does, and returns the new or cached response.
@@ -330,31 +312,11 @@ mod tests {
         propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
         propose(&mut sessions, 7, request_id(5, 2, 2), 78, b"2").expect("new command should apply");
         let cases = [
-            (
-                request_id(4, 1, 1),
-                77,
-                ProposeError::SessionExpired { session: 4 },
-            ),
-            (
-                request_id(5, 1, 1),
-                77,
-                ProposeError::ResponseDiscarded { number: 1 },
-            ),
-            (
-                request_id(5, 2, 2),
-                99,
-                ProposeError::SequenceReused { number: 2 },
-            ),
-            (
-                request_id(5, u64::MAX, 2),
-                80,
-                ProposeError::ResponseDiscarded { number: u64::MAX },
-            ),
-            (
-                request_id(5, 3, 9),
-                80,
-                ProposeError::ResponseDiscarded { number: 3 },
-            ),
+            (request_id(4, 1, 1), 77, ProposeError::SessionExpired { session: 4 }),
+            (request_id(5, 1, 1), 77, ProposeError::ResponseDiscarded { number: 1 }),
+            (request_id(5, 2, 2), 99, ProposeError::SequenceReused { number: 2 }),
+            (request_id(5, u64::MAX, 2), 80, ProposeError::ResponseDiscarded { number: u64::MAX }),
+            (request_id(5, 3, 9), 80, ProposeError::ResponseDiscarded { number: 3 }),
         ];
         for (index, (request_id, command, error)) in (8..).zip(cases) {
             let rejected = propose(&mut sessions, index, request_id, command, b"never");
@@ -418,18 +380,12 @@ mod tests {
                 if number == 1 {
                     sessions.register(id, 2 * index, usize::MAX);
                 }
-                assert_eq!(
-                    sessions.attempt(2 * index + 1, request_id(id, number, 1), 7),
-                    Ok(None)
-                );
+                assert_eq!(sessions.attempt(2 * index + 1, request_id(id, number, 1), 7), Ok(None));
                 sessions.cache_response(request_id(id, number, 1), 7, response.clone());
             }
             sessions.by_id.into_keys().next()
         };
-        assert_eq!(
-            [None, Some(vec![0; 100].into())].map(evicted),
-            [Some(128); 2]
-        );
+        assert_eq!([None, Some(vec![0; 100].into())].map(evicted), [Some(128); 2]);
     }
 
     #[test]

@@ -80,10 +80,7 @@ impl Compaction {
     pub(crate) fn record_applied(&mut self, index: u64, bytes: usize) {
         self.bytes += bytes as u64;
         if self.bytes >= self.next_sample {
-            self.samples.push_back(Sample {
-                index,
-                bytes: self.bytes,
-            });
+            self.samples.push_back(Sample { index, bytes: self.bytes });
             self.next_sample = self.bytes + self.step_bytes();
         }
     }
@@ -153,9 +150,7 @@ impl Compaction {
     /// number of snapshot bytes that the follower has received, because the log is not expected to
     /// grow faster than the snapshot is transferred.
     fn max_retained_bytes(&self, follower: ActiveFollower) -> u64 {
-        let wanted = follower
-            .snapshot_bytes
-            .saturating_add(self.config.catch_up_bytes);
+        let wanted = follower.snapshot_bytes.saturating_add(self.config.catch_up_bytes);
         // Limit the retained entries to the remaining free space, so that they use at most half of
         // the space that would otherwise be free.
         wanted.min(self.free_bytes.unwrap_or(u64::MAX))
@@ -168,20 +163,13 @@ impl Compaction {
 
     fn is_worth_compacting(&self, index: u64) -> bool {
         let step = STEP_ENTRIES.min(self.config.tail_entries);
-        let passes_sample = self
-            .samples
-            .front()
-            .is_some_and(|sample| sample.index <= index);
+        let passes_sample = self.samples.front().is_some_and(|sample| sample.index <= index);
         self.saved.contains(&index) || index >= self.compacted + step || passes_sample
     }
 
     fn compact_to(&mut self, index: u64) {
         self.compacted = index;
-        while self
-            .samples
-            .front()
-            .is_some_and(|sample| sample.index <= index)
-        {
+        while self.samples.front().is_some_and(|sample| sample.index <= index) {
             self.samples.pop_front();
         }
     }
@@ -243,10 +231,7 @@ mod tests {
 
     /// Returns a follower that has received `snapshot_bytes` of a snapshot, and no entries.
     fn receiving(snapshot_bytes: usize) -> Option<ActiveFollower> {
-        Some(ActiveFollower {
-            match_index: 0,
-            snapshot_bytes: snapshot_bytes as u64,
-        })
+        Some(ActiveFollower { match_index: 0, snapshot_bytes: snapshot_bytes as u64 })
     }
 
     #[test]
@@ -261,10 +246,7 @@ mod tests {
     fn tail_is_limited_by_entries_and_bytes() {
         let mut log = new();
         let compacted = apply(&mut log, 1..=1_000, 100, None);
-        assert!(
-            (800..=900).contains(&compacted),
-            "100 to 200 entries should remain: {compacted}"
-        );
+        assert!((800..=900).contains(&compacted), "100 to 200 entries should remain: {compacted}");
         let compacted = apply(&mut log, 1_001..=1_050, MIB, None);
         assert!(
             (1_036..=1_040).contains(&compacted),
@@ -276,15 +258,9 @@ mod tests {
     #[test]
     fn follower_retention_grows_with_its_snapshot() {
         let compacted = apply(&mut new(), 1..=200, MIB, receiving(0));
-        assert!(
-            (146..=150).contains(&compacted),
-            "50 to 54 entries should remain: {compacted}"
-        );
+        assert!((146..=150).contains(&compacted), "50 to 54 entries should remain: {compacted}");
         let compacted = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
-        assert!(
-            (46..=50).contains(&compacted),
-            "150 to 154 entries should remain: {compacted}"
-        );
+        assert!((46..=50).contains(&compacted), "150 to 154 entries should remain: {compacted}");
         let compacted = apply(&mut new(), 1..=200, MIB, receiving(150 * MIB));
         assert_eq!(compacted, 0, "the limit should not be reached yet");
         let compacted = apply(&mut new(), 1..=500_000, 100, receiving(0));
@@ -301,11 +277,7 @@ mod tests {
             assert!(retained <= disk / 2 + 4, "{retained} MiB of {disk}");
             log.free_bytes = Some((disk - retained) * MIB as u64);
         }
-        assert!(
-            log.compacted < 175,
-            "the allowed space should be used: {}",
-            log.compacted
-        );
+        assert!(log.compacted < 175, "the allowed space should be used: {}", log.compacted);
     }
 
     /// If the entries from before a restart were not counted, every restart would increase the
@@ -320,16 +292,10 @@ mod tests {
             checksum: 0,
             payload: Bytes::from(vec![0; MIB]),
         };
-        let restored = Restored {
-            tail: (90..=100).map(entry).collect(),
-            last: 100,
-            ..Restored::default()
-        };
+        let restored =
+            Restored { tail: (90..=100).map(entry).collect(), last: 100, ..Restored::default() };
         let mut log = Compaction::new(config(), &restored, 100, []);
         let compacted = apply(&mut log, [101], MIB, None);
-        assert!(
-            (87..=91).contains(&compacted),
-            "10 to 14 entries should remain: {compacted}"
-        );
+        assert!((87..=91).contains(&compacted), "10 to 14 entries should remain: {compacted}");
     }
 }

@@ -50,24 +50,17 @@ struct Partial {
 
 enum Sink {
     File(Box<SnapshotWriter>),
-    Stager(
-        mpsc::Sender<Bytes>,
-        oneshot::Receiver<io::Result<Placeholder>>,
-    ),
+    Stager(mpsc::Sender<Bytes>, oneshot::Receiver<io::Result<Placeholder>>),
 }
 
 impl SnapshotReceiver {
     /// Starts a worker that stores chunks until a snapshot is complete or abandoned.
     pub(super) fn spawn(&self, chunks: Chunks) {
         let receiver = self.clone();
-        if let Err(error) = self
-            .workers
-            .spawn(TaskKind::ReceiveSnapshot, async move || {
-                receiver.run(chunks).await
-            })
+        if let Err(error) =
+            self.workers.spawn(TaskKind::ReceiveSnapshot, async move || receiver.run(chunks).await)
         {
-            self.workers
-                .warn(format!("cannot receive a snapshot: {error}"));
+            self.workers.warn(format!("cannot receive a snapshot: {error}"));
         }
     }
 
@@ -77,20 +70,11 @@ impl SnapshotReceiver {
         while let Some(Some((from, chunk))) = workers.host.timeout(ABANDONED, chunks.next()).await
             && !workers.cancellation.is_cancelled()
         {
-            let outcome = self
-                .store(&mut partial, from, &chunk)
-                .await
-                .unwrap_or_else(|error| {
-                    workers.warn(format!(
-                        "cannot receive a snapshot from {}: {error}",
-                        from.replica
-                    ));
-                    SnapshotOutcome::Rejected
-                });
-            let reply = InstallSnapshotReply {
-                rpc_id: chunk.rpc_id,
-                outcome,
-            };
+            let outcome = self.store(&mut partial, from, &chunk).await.unwrap_or_else(|error| {
+                workers.warn(format!("cannot receive a snapshot from {}: {error}", from.replica));
+                SnapshotOutcome::Rejected
+            });
+            let reply = InstallSnapshotReply { rpc_id: chunk.rpc_id, outcome };
             workers.report(Report::ChunkHandled(from, chunk.base.into(), reply));
             if outcome == SnapshotOutcome::Received {
                 break;
@@ -146,12 +130,7 @@ impl SnapshotReceiver {
             }
             (file.length(), Sink::File(file.into()))
         };
-        Ok(Partial {
-            base,
-            name,
-            length,
-            sink,
-        })
+        Ok(Partial { base, name, length, sink })
     }
 
     fn start_stager(&self, stager: Arc<dyn Stager>, position: LogId) -> io::Result<Sink> {
@@ -159,10 +138,7 @@ impl SnapshotReceiver {
         let (result, placeholder) = oneshot::channel();
         let has_threads = self.workers.host.has_threads();
         self.workers.spawn(TaskKind::StageSnapshot, async move || {
-            let mut stream = ChunkReader {
-                chunks,
-                chunk: Bytes::new(),
-            };
+            let mut stream = ChunkReader { chunks, chunk: Bytes::new() };
             if !has_threads {
                 // A stager that blocks would never be resumed, so it starts with the whole stream.
                 let all: Vec<Bytes> = stream.chunks.by_ref().collect().await;
@@ -188,9 +164,7 @@ impl SnapshotReceiver {
                 drop(chunks);
                 let mut placeholder = placeholder.await.map_err(io::Error::other)??;
                 appended?;
-                self.files
-                    .save(&partial.base, &mut placeholder)
-                    .map_err(io::Error::other)
+                self.files.save(&partial.base, &mut placeholder).map_err(io::Error::other)
             }
         }
     }
@@ -199,18 +173,14 @@ impl SnapshotReceiver {
 impl Partial {
     async fn append(&mut self, chunk: &InstallSnapshot) -> io::Result<()> {
         if chunk.end() > max_length(chunk) {
-            return Err(io::Error::other(
-                "received more data than the announced length",
-            ));
+            return Err(io::Error::other("received more data than the announced length"));
         }
         self.length = chunk.end();
         match &mut self.sink {
             Sink::File(file) => file.write(&chunk.data).map_err(io::Error::other),
             Sink::Stager(chunks, _) => {
                 let ready = poll_fn(|context| chunks.poll_ready(context)).await;
-                ready
-                    .and_then(|()| chunks.start_send(chunk.data.clone()))
-                    .map_err(io::Error::other)
+                ready.and_then(|()| chunks.start_send(chunk.data.clone())).map_err(io::Error::other)
             }
         }
     }
@@ -243,10 +213,7 @@ pub fn stage(
     stream: impl Read + Send + 'static,
 ) -> io::Result<Placeholder> {
     let (sessions, view) = read_with(stream, |state| stager.stage(position, state))?;
-    Ok(FullSnapshot {
-        sessions: sessions.to_bytes(),
-        view,
-    })
+    Ok(FullSnapshot { sessions: sessions.to_bytes(), view })
 }
 
 /// A blocking reader of chunks, which reaches its end when the sender is dropped.

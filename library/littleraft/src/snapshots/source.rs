@@ -54,20 +54,12 @@ impl Source {
         let mut trailer = [0; TRAILER_BYTES];
         file.seek(SeekFrom::End(-(TRAILER_BYTES as i64)))?;
         file.read_exact(&mut trailer)?;
-        let content = Content::File {
-            length: file.length(),
-            checksum: u32::from_le_bytes(trailer),
-        };
-        Self::start(
-            file.base().clone(),
-            content,
-            chunk_bytes,
-            workers,
-            move |out| {
-                file.seek(SeekFrom::Start(mem::take(&mut out.skip)))?;
-                io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, &mut file), out).map(drop)
-            },
-        )
+        let content =
+            Content::File { length: file.length(), checksum: u32::from_le_bytes(trailer) };
+        Self::start(file.base().clone(), content, chunk_bytes, workers, move |out| {
+            file.seek(SeekFrom::Start(mem::take(&mut out.skip)))?;
+            io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, &mut file), out).map(drop)
+        })
     }
 
     /// `stream_id` must be unique among this replica's snapshots.
@@ -79,13 +71,9 @@ impl Source {
         workers: &Workers,
     ) -> io::Result<Self> {
         let mut view = workers.cancellation.wrap(view);
-        Self::start(
-            base,
-            Content::Streamed(stream_id),
-            chunk_bytes,
-            workers,
-            move |out| view.write_to(out),
-        )
+        Self::start(base, Content::Streamed(stream_id), chunk_bytes, workers, move |out| {
+            view.write_to(out)
+        })
     }
 
     fn start(
@@ -100,12 +88,7 @@ impl Source {
             while requests.ready().await
                 && let Some((skip, chunks)) = { requests.take_all().pop() }
             {
-                let mut out = ChunkWriter {
-                    skip,
-                    chunk: Vec::new(),
-                    chunk_bytes,
-                    chunks,
-                };
+                let mut out = ChunkWriter { skip, chunk: Vec::new(), chunk_bytes, chunks };
                 let written = write(&mut out);
                 out.finish(written);
             }
@@ -123,21 +106,13 @@ impl Source {
             passes,
             pass: None,
             // Without threads, a writer that blocks would never be resumed.
-            read_ahead: if workers.host.has_threads() {
-                0
-            } else {
-                READ_AHEAD_UNLIMITED
-            },
+            read_ahead: if workers.host.has_threads() { 0 } else { READ_AHEAD_UNLIMITED },
         })
     }
 
     /// Returns the chunk that starts at `offset`. Cancel-safe.
     pub(super) async fn chunk_at(&mut self, offset: u64) -> io::Result<InstallSnapshot> {
-        if let Some(chunk) = self
-            .unacknowledged
-            .iter()
-            .find(|chunk| chunk.offset == offset)
-        {
+        if let Some(chunk) = self.unacknowledged.iter().find(|chunk| chunk.offset == offset) {
             return Ok(chunk.clone());
         }
         self.pass.take_if(|(next_offset, _)| *next_offset != offset);
@@ -148,12 +123,7 @@ impl Source {
             (offset, chunks)
         });
         let (data, done) = chunks.next().await.ok_or(io::ErrorKind::BrokenPipe)??;
-        let chunk = InstallSnapshot {
-            offset,
-            data: data.into(),
-            done,
-            ..self.probe.clone()
-        };
+        let chunk = InstallSnapshot { offset, data: data.into(), done, ..self.probe.clone() };
         *next_offset = chunk.end();
         if done {
             self.pass = None;
@@ -186,9 +156,7 @@ impl ChunkWriter {
     fn finish(mut self, written: io::Result<()>) {
         let last = written.and_then(|()| match self.skip {
             0 => Ok((mem::take(&mut self.chunk), true)),
-            _ => Err(io::Error::other(
-                "the offset is beyond the end of the snapshot",
-            )),
+            _ => Err(io::Error::other("the offset is beyond the end of the snapshot")),
         });
         // The transfer may have abandoned this pass.
         let _ = self.send(last);

@@ -30,23 +30,13 @@ struct InFlight {
 impl Window {
     /// Creates a window that waits for the reply to the probe with this `rpc_id`.
     pub(super) fn new(rpc_id: u64, now: u64) -> Self {
-        let probe = InFlight {
-            rpc_id,
-            sent_at: now,
-            end: None,
-        };
-        Self {
-            in_flight: [probe].into(),
-            next_offset: None,
-            size: 1,
-            round_trip_min: u64::MAX,
-        }
+        let probe = InFlight { rpc_id, sent_at: now, end: None };
+        Self { in_flight: [probe].into(), next_offset: None, size: 1, round_trip_min: u64::MAX }
     }
 
     /// Returns the offset of the next chunk, if the window has room for it.
     pub(super) fn next_offset(&self) -> Option<u64> {
-        self.next_offset
-            .filter(|_| self.in_flight.len() < self.size)
+        self.next_offset.filter(|_| self.in_flight.len() < self.size)
     }
 
     /// Returns the `rpc_id` of the newest unanswered message.
@@ -56,9 +46,7 @@ impl Window {
 
     /// Returns whether a reply with this `rpc_id` is expected, rather than late or a duplicate.
     pub(super) fn is_awaiting(&self, rpc_id: u64) -> bool {
-        self.in_flight
-            .iter()
-            .any(|message| message.rpc_id == rpc_id)
+        self.in_flight.iter().any(|message| message.rpc_id == rpc_id)
     }
 
     pub(super) fn record_chunk(&mut self, now: u64, chunk: &InstallSnapshot) {

@@ -33,17 +33,10 @@ pub struct Context {
 impl Context {
     /// Creates a context with term 1, for unit tests of a state machine.
     pub fn new(index: u64, time: SystemTime) -> Self {
-        Self {
-            index,
-            term: 1,
-            time,
-        }
+        Self { index, term: 1, time }
     }
 
     pub(crate) fn at(position: LogId, time: u64) -> Self {
-        Self {
-            term: position.term,
-            ..Self::new(position.index, from_unix_nanos(time))
-        }
+        Self { term: position.term, ..Self::new(position.index, from_unix_nanos(time)) }
     }
 }

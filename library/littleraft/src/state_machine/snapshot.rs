@@ -33,18 +33,12 @@ impl<M: Serialize> SerdeSnapshot<M> {
     pub(super) fn encode(state: &M, needs_verification: bool) -> io::Result<Self> {
         let mut chunks = Chunks::default();
         encode(state, &mut chunks)?;
-        Ok(Self {
-            form: Form::Encoded(chunks),
-            needs_verification,
-        })
+        Ok(Self { form: Form::Encoded(chunks), needs_verification })
     }
 
     /// Returns a snapshot that encodes `copy` when it is written.
     pub(super) fn from_copy(copy: M, needs_verification: bool) -> Self {
-        Self {
-            form: Form::Copy(copy),
-            needs_verification,
-        }
+        Self { form: Form::Copy(copy), needs_verification }
     }
 }
 

@@ -58,10 +58,8 @@ impl RawStateMachine for Witness {
     type Response = Infallible;
     type Snapshot = Vec<u8>;
 
-    const COMMAND_ENCODING: Encoding<Infallible> = Encoding {
-        encode: |never| match *never {},
-        decode: |_| Err(no_state()),
-    };
+    const COMMAND_ENCODING: Encoding<Infallible> =
+        Encoding { encode: |never| match *never {}, decode: |_| Err(no_state()) };
 
     fn apply(&mut self, never: Infallible, _: &Context) -> io::Result<Infallible> {
         match never {}

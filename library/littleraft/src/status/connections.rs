@@ -25,9 +25,7 @@ impl Connections {
     pub(super) fn record_failure(&mut self, now: Duration, id: ReplicaId, error: Arc<str>) -> bool {
         let peer = self.0.entry(id).or_default();
         peer.error = Some(error);
-        let is_due = peer
-            .reported_at
-            .is_none_or(|at| now >= at + REPORT_INTERVAL);
+        let is_due = peer.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL);
         if is_due {
             peer.reported_at = Some(now);
             peer.is_reported = true;
@@ -62,10 +60,7 @@ mod tests {
         let members = [Member::voter(2, "b")];
         for (seconds, is_reported) in [(0, true), (1, false), (59, false), (60, true)] {
             let now = start + Duration::from_secs(seconds);
-            assert_eq!(
-                connections.record_failure(now, id, "reset".into()),
-                is_reported
-            );
+            assert_eq!(connections.record_failure(now, id, "reset".into()), is_reported);
             assert_eq!(&*connections.errors(&members)[&id], "reset");
             assert_eq!(connections.record_connection(id), is_reported);
             assert!(connections.errors(&members).is_empty());

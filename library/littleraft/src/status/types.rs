@@ -136,11 +136,7 @@ impl ApplyError {
     pub(crate) fn new(index: u64, error: &io::Error) -> Self {
         let kind = error.kind();
         let message = error.to_string().into();
-        Self {
-            index,
-            kind,
-            message,
-        }
+        Self { index, kind, message }
     }
 }
 

@@ -79,18 +79,13 @@ impl SnapshotFiles {
 
     /// Opens a snapshot. If it is corrupt, a read fails by the time its end is reached.
     pub(crate) fn open(&self, position: LogId) -> Result<SnapshotReader, StorageError> {
-        self.store
-            .at(position)
-            .map_err(|error| match (error, self.corruption.clone()) {
-                // The snapshot was deleted in favor of newer ones, which are corrupt.
-                (WalError::MissingSnapshot { log_base, .. }, Some(corruption)) => {
-                    snapshot_failed(WalError::CorruptSnapshot {
-                        corruption,
-                        log_base,
-                    })
-                }
-                (error, _) => snapshot_failed(error),
-            })
+        self.store.at(position).map_err(|error| match (error, self.corruption.clone()) {
+            // The snapshot was deleted in favor of newer ones, which are corrupt.
+            (WalError::MissingSnapshot { log_base, .. }, Some(corruption)) => {
+                snapshot_failed(WalError::CorruptSnapshot { corruption, log_base })
+            }
+            (error, _) => snapshot_failed(error),
+        })
     }
 
     pub(crate) fn verify(&self, position: LogId) -> Result<(), StorageError> {

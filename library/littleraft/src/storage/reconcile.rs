@@ -55,11 +55,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     if !is_in_log {
         check_no_entries_lost(&at, storage)?;
     }
-    let last = if is_in_log {
-        restored.last
-    } else {
-        at.position.index
-    };
+    let last = if is_in_log { restored.last } else { at.position.index };
     let applied = stored_index(machine, last)?.max(at.position.index);
     if !is_in_log {
         storage.reset_log(&at)?;
@@ -146,10 +142,7 @@ pub fn persisted_meta<M: RawStateMachine>(
     machine: &M,
     log: &SnapshotMeta,
 ) -> Result<(SnapshotMeta, Sessions), StartError> {
-    let initial = SnapshotMeta {
-        membership: log.membership.clone(),
-        ..SnapshotMeta::default()
-    };
+    let initial = SnapshotMeta { membership: log.membership.clone(), ..SnapshotMeta::default() };
     match M::Kind::last_persisted(machine) {
         Some((position, library)) if position.index > 0 => {
             let (base, sessions) = library.read().map_err(|error| {

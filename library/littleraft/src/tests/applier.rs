@@ -59,35 +59,21 @@ fn install(env: &WorkerEnv, queue: &Queue, base: SnapshotMeta) {
 }
 
 fn write_log(env: &mut WorkerEnv, base: Option<SnapshotMeta>, entries: &[Entry]) {
-    let hard_state = HardState {
-        current_term: 1,
-        ..HardState::default()
-    };
-    let write = Write {
-        id: 1,
-        hard_state,
-        base: base.map(Box::new),
-        entries: entries.into(),
-    };
+    let hard_state = HardState { current_term: 1, ..HardState::default() };
+    let write = Write { id: 1, hard_state, base: base.map(Box::new), entries: entries.into() };
     env.storage.append(&write).unwrap();
 }
 
 #[test]
 fn corrupt_command_is_not_applied() {
     let (mut env, queue) = start();
-    let corrupt = Entry {
-        payload: "propose!".into(),
-        ..command(1, "proposed")
-    };
+    let corrupt = Entry { payload: "propose!".into(), ..command(1, "proposed") };
     drop(apply(&queue, batch(corrupt)));
     env.tasks.run();
     let [Report::Failed(StopReason::Storage(text))] = &env.reports.take_all()[..] else {
         panic!("applier should fail")
     };
-    assert!(
-        text.contains("at 1@1 does not match its checksum"),
-        "{text}"
-    );
+    assert!(text.contains("at 1@1 does not match its checksum"), "{text}");
 }
 
 /// A restore may take minutes, so it never begins during shutdown. The read may depend on it.
@@ -116,10 +102,7 @@ fn snapshot_may_overtake_the_applier() {
     install(&env, &queue, snapshot_at(9, 1));
     env.tasks.run();
     for pending in skipped {
-        assert_eq!(
-            outcome(pending),
-            Err(ProposeError::Unknown(UnknownCause::Snapshot))
-        );
+        assert_eq!(outcome(pending), Err(ProposeError::Unknown(UnknownCause::Snapshot)));
     }
     assert_eq!(outcome(applied), Ok(9));
 }
@@ -132,25 +115,18 @@ struct WakeProbe {
 
 impl Wake for WakeProbe {
     fn wake(self: Arc<Self>) {
-        self.applied
-            .store(self.status.get().applied, Ordering::SeqCst);
+        self.applied.store(self.status.get().applied, Ordering::SeqCst);
     }
 }
 
 #[test]
 fn applied_index_is_published_before_the_response() {
     let (mut env, queue) = start();
-    let probe = Arc::new(WakeProbe {
-        status: env.workers.status.clone(),
-        applied: AtomicU64::new(0),
-    });
+    let probe =
+        Arc::new(WakeProbe { status: env.workers.status.clone(), applied: AtomicU64::new(0) });
     let waker = Waker::from(probe.clone());
     let mut pending = apply(&queue, batch(command(1, "")));
-    assert!(
-        pending
-            .poll_unpin(&mut std::task::Context::from_waker(&waker))
-            .is_pending()
-    );
+    assert!(pending.poll_unpin(&mut std::task::Context::from_waker(&waker)).is_pending());
     env.tasks.run();
     assert_eq!(probe.applied.load(Ordering::SeqCst), 1);
 }
@@ -168,10 +144,8 @@ impl Stager for UnusedStager {
 fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
     let mut env = WorkerEnv::new();
     env.storage.enter(1, &initial_snapshot_meta(1, 3)).unwrap();
-    let queue = env.spawn_applier(Store {
-        stager: Some(Arc::new(UnusedStager)),
-        ..Store::default()
-    });
+    let queue =
+        env.spawn_applier(Store { stager: Some(Arc::new(UnusedStager)), ..Store::default() });
     install(&env, &queue, snapshot_at(5, 1));
     let store = read(&queue, |store, _| store.clone());
     env.tasks.run();

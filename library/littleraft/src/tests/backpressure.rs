@@ -25,9 +25,7 @@ fn assert_all_succeed(cluster: &mut Cluster, proposals: Vec<Proposal>) {
 }
 
 fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
-    (0..count)
-        .map(|_| cluster.nodes[node].propose(""))
-        .collect()
+    (0..count).map(|_| cluster.nodes[node].propose("")).collect()
 }
 
 /// Proposes commands at `factor` times the cluster's capacity for 12 seconds, spread over `nodes`.
@@ -51,16 +49,8 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     }
     cluster.advance(REQUEST_TIMEOUT);
     let outcomes_of_reads = outcomes(reads);
-    let outcomes: Vec<_> = outcomes(proposals)
-        .into_iter()
-        .map(|result| result.map(drop))
-        .collect();
-    let count = |wanted| {
-        outcomes
-            .iter()
-            .filter(|outcome| **outcome == wanted)
-            .count()
-    };
+    let outcomes: Vec<_> = outcomes(proposals).into_iter().map(|result| result.map(drop)).collect();
+    let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
     let succeeded = count(Ok(()));
     let busy = count(Err(Unavailable::Busy.into()));
     let unknown = outcomes.len() - succeeded - busy;
@@ -107,11 +97,7 @@ fn uncommitted_proposals_count_as_backlog() {
     let mut proposals = burst(&mut cluster, follower, 10 * CAPACITY);
     cluster.advance(TICK);
     let rejected = proposals.split_off(3 * CAPACITY);
-    assert!(
-        outcomes(rejected)
-            .iter()
-            .all(|outcome| *outcome == Err(Unavailable::Busy.into()))
-    );
+    assert!(outcomes(rejected).iter().all(|outcome| *outcome == Err(Unavailable::Busy.into())));
     proposals.truncate(2 * CAPACITY);
     assert_all_succeed(&mut cluster, proposals);
 }
@@ -154,10 +140,7 @@ fn hung_follower_does_not_throttle_the_leader() {
 #[test]
 fn burst_is_accepted_despite_a_high_cost_per_batch() {
     let (mut cluster, leader, _) = Cluster::start();
-    cluster.nodes[leader]
-        .tasks
-        .host
-        .set_cost(Operation::Batch, 20 * TICK);
+    cluster.nodes[leader].tasks.host.set_cost(Operation::Batch, 20 * TICK);
     let mut proposals = Vec::new();
     for _ in 0..100 {
         proposals.push(cluster.nodes[leader].propose(""));
@@ -208,9 +191,7 @@ fn reads_cannot_starve_a_slow_batch() {
     let proposals = burst(&mut cluster, node, 2 * CAPACITY);
     while !proposals.iter().all(Pending::is_ready) {
         cluster.advance(TICK);
-        cluster
-            .wait(slow_read(&cluster.nodes[node], SECOND / 2))
-            .unwrap();
+        cluster.wait(slow_read(&cluster.nodes[node], SECOND / 2)).unwrap();
     }
     assert_all_succeed(&mut cluster, proposals);
 }
@@ -219,18 +200,11 @@ fn reads_cannot_starve_a_slow_batch() {
 #[test]
 fn write_overload_does_not_exhaust_the_read_budget() {
     let (mut cluster, leader) = start_with_measured_rate();
-    cluster.nodes[leader]
-        .tasks
-        .host
-        .set_cost(Operation::Read, 10 * TICK);
+    cluster.nodes[leader].tasks.host.set_cost(Operation::Read, 10 * TICK);
     let mut reads = Vec::new();
     for _ in 0..150 {
         drop(burst(&mut cluster, leader, CAPACITY / 5));
-        reads.push(
-            cluster.nodes[leader]
-                .replica
-                .read(|_| Operation::Read.perform()),
-        );
+        reads.push(cluster.nodes[leader].replica.read(|_| Operation::Read.perform()));
         cluster.advance(SECOND / 10);
     }
     cluster.advance(REQUEST_TIMEOUT);
@@ -247,11 +221,7 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
     let mut reads = Vec::new();
     let mut writes = Vec::new();
     for number in 0..READS {
-        reads.push(
-            cluster.nodes[node]
-                .replica
-                .read(|_| Operation::Read.perform()),
-        );
+        reads.push(cluster.nodes[node].replica.read(|_| Operation::Read.perform()));
         writes.extend(burst(&mut cluster, node, usize::from(number % 100 == 0)));
         cluster.advance(5 * TICK);
     }
@@ -260,16 +230,9 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
     cluster.advance(REQUEST_TIMEOUT);
     let results = outcomes(reads);
     let is_busy = |error: &ReadError| *error == Unavailable::Busy.into();
-    assert!(
-        results
-            .iter()
-            .filter_map(|result| result.as_ref().err())
-            .all(is_busy)
-    );
-    let in_time = results
-        .iter()
-        .zip(served)
-        .filter(|(result, is_served)| result.is_ok() && *is_served);
+    assert!(results.iter().filter_map(|result| result.as_ref().err()).all(is_busy));
+    let in_time =
+        results.iter().zip(served).filter(|(result, is_served)| result.is_ok() && *is_served);
     assert!(in_time.count() > capacity * 9 / 10);
     assert_all_succeed(&mut cluster, writes);
 }

@@ -49,9 +49,7 @@ fn end_of_a_batch_wakes_the_leader() {
 #[test]
 fn commands_wake_a_replica_that_was_repaired_while_collecting() {
     let (mut cluster, old, _) = start_collecting();
-    cluster.nodes[old]
-        .replica
-        .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    cluster.nodes[old].replica.report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
     cluster.until(|cluster| cluster.nodes[old].replica.is_repairing());
     cluster.nodes[old].tasks.release(TaskKind::Log);
     cluster.advance(REQUEST_TIMEOUT);

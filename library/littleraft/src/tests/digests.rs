@@ -50,18 +50,11 @@ fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
     let index = cluster.nodes[leader].status().applied + 1;
     cluster.propose(leader, 0).unwrap();
     cluster.advance(5 * INTERVAL);
-    cluster
-        .nodes
-        .iter()
-        .map(|node| node.status().last_matching_digest > index)
-        .collect()
+    cluster.nodes.iter().map(|node| node.status().last_matching_digest > index).collect()
 }
 
 fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
-    let reason = cluster.nodes[node]
-        .status()
-        .stopped
-        .expect("node should stop");
+    let reason = cluster.nodes[node].status().stopped.expect("node should stop");
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
 }
@@ -88,9 +81,7 @@ fn new_leader_compares_digests_immediately() {
     flip_a_bit(&mut cluster, corrupt);
     cluster.advance(5 * ELECTION_TIMEOUT);
     assert_eq!(cluster.nodes[corrupt].status().stopped, None);
-    cluster
-        .transfer(leader, Some(3 - leader - corrupt))
-        .unwrap();
+    cluster.transfer(leader, Some(3 - leader - corrupt)).unwrap();
     cluster.advance(2 * ELECTION_TIMEOUT);
     assert_has_diverged(&cluster, corrupt);
 }

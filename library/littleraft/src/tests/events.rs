@@ -12,11 +12,7 @@ fn await_event(cluster: &mut Cluster, node: usize, matches: impl Fn(&Event) -> b
 
 #[track_caller]
 fn await_raft_event(cluster: &mut Cluster, node: usize, expected: RaftEvent) {
-    await_event(
-        cluster,
-        node,
-        |event| matches!(event, Event::Raft(event) if *event == expected),
-    );
+    await_event(cluster, node, |event| matches!(event, Event::Raft(event) if *event == expected));
 }
 
 #[test]
@@ -30,11 +26,7 @@ fn election_events_report_their_causes() {
     await_raft_event(&mut cluster, second, RaftEvent::ElectionStarted(campaign));
 
     cluster.isolate(second);
-    await_raft_event(
-        &mut cluster,
-        second,
-        RaftEvent::SteppedDown(StepDown::NoContact),
-    );
+    await_raft_event(&mut cluster, second, RaftEvent::SteppedDown(StepDown::NoContact));
     let third = cluster.await_successor(second);
     await_event(&mut cluster, third, |event| match *event {
         Event::Raft(RaftEvent::ElectionStarted(Campaign::Silence(leader, time))) => {

@@ -43,17 +43,12 @@ fn add_latency(cluster: &mut Cluster, node: usize) {
 }
 
 fn hang_in_snapshot(cluster: &Cluster, node: usize) {
-    cluster.nodes[node]
-        .tasks
-        .host
-        .set_cost(Operation::Snapshot, FOREVER);
+    cluster.nodes[node].tasks.host.set_cost(Operation::Snapshot, FOREVER);
     drop(cluster.nodes[node].replica.take_snapshot());
 }
 
 fn prefer(cluster: &mut Cluster, node: usize) {
-    cluster
-        .change(node, Change::SetPriority(id(node), 1))
-        .unwrap();
+    cluster.change(node, Change::SetPriority(id(node), 1)).unwrap();
 }
 
 #[test]
@@ -120,9 +115,7 @@ fn priority_returns_leadership_only_after_ten_healthy_seconds() {
 fn membership_change_postpones_a_transfer() {
     let (mut cluster, leader, follower) = start();
     add_latency(&mut cluster, leader);
-    cluster
-        .change(leader, Change::SetMetadata(id(follower), "x".into()))
-        .unwrap();
+    cluster.change(leader, Change::SetMetadata(id(follower), "x".into())).unwrap();
     cluster.advance(9 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
@@ -161,9 +154,7 @@ fn hung_leader_transfers_to_the_voter_that_applies() {
 fn hung_leader_does_not_transfer_to_a_learner() {
     let (mut cluster, leader, follower) = start();
     let learner = id(3 - leader - follower);
-    cluster
-        .change(leader, Change::SetRole(learner, Role::Learner))
-        .unwrap();
+    cluster.change(leader, Change::SetRole(learner, Role::Learner)).unwrap();
     hang(&mut cluster, &[leader, follower]);
     cluster.advance(15 * SECOND);
     assert_eq!(transfers(&cluster), []);
@@ -219,10 +210,7 @@ fn distant_leader_does_not_raise_the_timeout_of_a_possible_successor() {
     add_latency(&mut cluster, leader);
     cluster.advance(3 * SECOND);
     assert!(cluster.nodes[full].status().election_timeout >= 8 * LATENCY);
-    assert_eq!(
-        cluster.nodes[follower].status().election_timeout,
-        ELECTION_TIMEOUT
-    );
+    assert_eq!(cluster.nodes[follower].status().election_timeout, ELECTION_TIMEOUT);
 }
 
 #[test]
@@ -231,16 +219,8 @@ fn timeout_rises_visibly_and_recovers_quickly() {
     cluster.delay = Box::new(|_| LATENCY);
     cluster.advance(10 * SECOND);
     let events = cluster.nodes[follower].events.iter();
-    assert_eq!(
-        events
-            .filter(|event| matches!(event, Event::TimeoutDoubled(_)))
-            .count(),
-        1
-    );
+    assert_eq!(events.filter(|event| matches!(event, Event::TimeoutDoubled(_))).count(), 1);
     cluster.delay = Box::new(|_| Duration::ZERO);
     cluster.advance(5 * SECOND);
-    assert_eq!(
-        cluster.nodes[follower].status().election_timeout,
-        ELECTION_TIMEOUT
-    );
+    assert_eq!(cluster.nodes[follower].status().election_timeout, ELECTION_TIMEOUT);
 }

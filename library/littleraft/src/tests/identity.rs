@@ -24,9 +24,7 @@ fn requests_on_a_wiped_member_wait_until_it_has_joined() {
     let (mut cluster, leader, wiped) = Cluster::start();
     cluster.propose(leader, "before").unwrap();
     cluster.wipe(wiped, NEW_DIRECTORY);
-    let read = cluster.nodes[wiped]
-        .replica
-        .read(|journal| journal.commands[0].clone());
+    let read = cluster.nodes[wiped].replica.read(|journal| journal.commands[0].clone());
     assert_eq!(cluster.propose(wiped, "after"), Ok(2));
     assert_eq!(cluster.wait(read).unwrap(), "before");
     await_voter(&mut cluster, wiped);
@@ -54,19 +52,12 @@ fn joiner_holds_proposals_until_its_log_reaches_its_addition() {
 fn message_for_the_lost_directory_is_dropped_without_a_warning() {
     let warns = |cluster, to| {
         let mut node = <Node>::scripted(60 * SECOND);
-        let message = Message {
-            cluster,
-            to,
-            ..heartbeat()
-        };
+        let message = Message { cluster, to, ..heartbeat() };
         node.deliver(message);
         assert_eq!((node.status().leader, node.status().term), (None, 0));
-        node.events.iter().any(|event| {
-            matches!(
-                event,
-                Event::Raft(RaftEvent::Ignored(..)) | Event::Warning(_)
-            )
-        })
+        node.events
+            .iter()
+            .any(|event| matches!(event, Event::Raft(RaftEvent::Ignored(..)) | Event::Warning(_)))
     };
     assert!(!warns(1, MemberId::new(1, 7)));
     assert!(warns(2, MemberId::new(1, 7)), "another cluster");
@@ -82,13 +73,7 @@ fn another_directory_cannot_take_over_a_members_address() {
     cluster.nodes[member].tasks.crash();
     let builder = Replica::builder(id(member)).idle("elsewhere");
     let tasks = Tasks::new(0, cluster.elapsed);
-    cluster.nodes.push(Node::new(
-        builder,
-        Journal::default,
-        leftover,
-        &cluster.settings,
-        tasks,
-    ));
+    cluster.nodes.push(Node::new(builder, Journal::default, leftover, &cluster.settings, tasks));
     // The reply to a vote request would stop the leftover process.
     cluster.drop_messages(move |message| {
         matches!(message.body, Body::RequestVote(_)) || message.to.replica == id(member)
@@ -143,17 +128,9 @@ fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: u64, is_caught_up: b
         settings_hash,
         ..Ping::default()
     };
-    let mut node = <Node>::start(
-        0,
-        TestDisk::of_member(own, first),
-        &Settings::default(),
-        Duration::ZERO,
-    );
-    let message = Message {
-        to,
-        body: Body::Ping(ping.into()),
-        ..heartbeat()
-    };
+    let mut node =
+        <Node>::start(0, TestDisk::of_member(own, first), &Settings::default(), Duration::ZERO);
+    let message = Message { to, body: Body::Ping(ping.into()), ..heartbeat() };
     node.deliver(message);
     node.status().stopped.is_some()
 }
@@ -168,10 +145,7 @@ fn only_an_original_with_a_leader_stops_a_duplicate() {
     assert!(!stops(&sole, old, 7, true), "it has other settings");
     assert!(!stops(&sole, MemberId::new(3, 3), hash, true), "another id");
     assert!(stops(&sole, MemberId::new(1, 0), hash, true), "added again");
-    assert!(
-        !stops(&sole, MemberId::new(1, 2), hash, true),
-        "same directory"
-    );
+    assert!(!stops(&sole, MemberId::new(1, 2), hash, true), "same directory");
 }
 
 #[test]

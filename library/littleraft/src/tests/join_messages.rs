@@ -55,10 +55,8 @@ impl Values {
     fn member(&mut self) -> Member {
         let id = self.id();
         let voter = Some(Role::Voter);
-        let replacement = Replacement {
-            directory_id: self.id().directory_id,
-            is_promoted: self.flag(),
-        };
+        let replacement =
+            Replacement { directory_id: self.id().directory_id, is_promoted: self.flag() };
         Member {
             directory_id: self.pick([None, Some(id.directory_id), Some(RANDOM)]),
             replacement: self.pick([None, None, Some(replacement)]),
@@ -116,11 +114,7 @@ impl Values {
             may_add: self.flag(),
             initial_members: self.members(),
         };
-        let reply = JoinReply {
-            address: self.address(),
-            process: RANDOM,
-            outcome: self.outcome(),
-        };
+        let reply = JoinReply { address: self.address(), process: RANDOM, outcome: self.outcome() };
         let recipients = [self.id(), member_id(1), member_id(1)];
         Message {
             cluster: self.pick([0, CLUSTER, RANDOM]),
@@ -148,13 +142,7 @@ fn start(values: &mut Values) -> Node {
     settings.config.token = "token".into();
     let tasks = Tasks::new(1, Duration::ZERO);
     tasks.host.fix_random(RANDOM);
-    Node::new(
-        builder,
-        Journal::default,
-        TestDisk::default(),
-        &settings,
-        tasks,
-    )
+    Node::new(builder, Journal::default, TestDisk::default(), &settings, tasks)
 }
 
 /// Runs a node, and returns its last state if it has entered a cluster.
@@ -165,10 +153,7 @@ fn run(values: &mut Values) -> Option<State> {
         node.replica.inbox().deliver(values.message());
         node.advance(values.pick([Duration::ZERO, SECOND / 20, SECOND / 2]));
     }
-    node.tasks
-        .kinds()
-        .contains(&TaskKind::Log)
-        .then(|| node.status().state)
+    node.tasks.kinds().contains(&TaskKind::Log).then(|| node.status().state)
 }
 
 #[test]

@@ -30,10 +30,8 @@ fn start(builder: Builder<Journal>) -> Node {
 }
 
 fn propose(node: &Node, seconds: Option<u64>) -> Pending<Committed<usize>, ProposeError> {
-    let options = ProposeOptions {
-        timeout: seconds.map(Duration::from_secs),
-        ..ProposeOptions::new()
-    };
+    let options =
+        ProposeOptions { timeout: seconds.map(Duration::from_secs), ..ProposeOptions::new() };
     node.replica.propose_with(String::new(), options)
 }
 
@@ -70,16 +68,10 @@ fn member_receives_requests_in_order_with_their_remaining_time() {
     cluster.advance(4 * SECOND);
     assert!(!second.is_ready());
     cluster.advance(TICK);
-    assert_eq!(
-        outcome(second),
-        Err(ProposeError::Unknown(UnknownCause::Timeout))
-    );
+    assert_eq!(outcome(second), Err(ProposeError::Unknown(UnknownCause::Timeout)));
     assert_eq!(cluster.read(leader).unwrap().commands.len(), 3);
     cluster.nodes[wiped].tasks.release(TaskKind::Apply);
-    assert_eq!(
-        [first, third].map(|pending| cluster.wait(pending).unwrap().response),
-        [1, 3]
-    );
+    assert_eq!([first, third].map(|pending| cluster.wait(pending).unwrap().response), [1, 3]);
 }
 
 #[test]

@@ -14,10 +14,7 @@ fn reads_beyond_the_limit_are_rejected() {
     let mut node = <Node>::scripted(60 * SECOND);
     let reads: Vec<_> = (0..1 << 16).map(|_| node.replica.read(|_| ())).collect();
     node.run();
-    assert_eq!(
-        outcome(node.replica.read(|_| ())),
-        Err(Unavailable::Busy.into())
-    );
+    assert_eq!(outcome(node.replica.read(|_| ())), Err(Unavailable::Busy.into()));
     drop(node.replica.stop());
     node.run();
     for read in reads {

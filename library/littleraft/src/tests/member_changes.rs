@@ -19,10 +19,7 @@ use crate::membership::MemberChange;
 const NEW: usize = 3;
 
 fn replace(old: usize, new: usize) -> Change {
-    Change::Add(Member {
-        replaces: Some(id(old)),
-        ..voter(new)
-    })
+    Change::Add(Member { replaces: Some(id(old)), ..voter(new) })
 }
 
 fn member_count(cluster: &Cluster, node: usize) -> usize {
@@ -81,10 +78,7 @@ fn change_covered_by_snapshot_has_unknown_outcome() {
 #[test]
 fn change_replaced_by_new_leader_is_retried() {
     let (mut cluster, ..) = Cluster::start();
-    let learner = Member {
-        role: Some(Role::Learner),
-        ..voter(NEW)
-    };
+    let learner = Member { role: Some(Role::Learner), ..voter(NEW) };
     let (new, change) = lose_change(&mut cluster, Change::Add(learner));
     cluster.heal();
     assert!(cluster.wait(change).unwrap().member(id(NEW)).is_some());
@@ -169,11 +163,7 @@ fn invalid_replacement_is_rejected_without_changes() {
     for (changes, if_version, text) in [
         (vec![replace(8, NEW)], None, "replica 9 is not a member"),
         (vec![replace(0, 2)], None, "replica 3 is already a member"),
-        (
-            vec![replace(0, NEW)],
-            Some(version + 7),
-            "membership version mismatch",
-        ),
+        (vec![replace(0, NEW)], Some(version + 7), "membership version mismatch"),
         (remove_all, None, "no voter would remain"),
     ] {
         for node in [leader, follower] {
@@ -211,9 +201,8 @@ fn blocked_change_fails_with_change_in_progress() {
         Body::ForwardRejected(..) => SECOND / 3,
         _ => Duration::ZERO,
     });
-    let pending = cluster.nodes[follower].change_with([set_metadata("second")], |change| {
-        change.timeout = 8 * SECOND
-    });
+    let pending = cluster.nodes[follower]
+        .change_with([set_metadata("second")], |change| change.timeout = 8 * SECOND);
     // The retries end one second before the timeout, which leaves time for the last response.
     let last_attempt = 7 * SECOND;
     cluster.advance(last_attempt - 50 * TICK);
@@ -260,10 +249,7 @@ fn change_that_has_timed_out_is_never_proposed() {
     let version = cluster.nodes[leader].status().members_version;
     cluster.isolate(follower);
     cluster.until(|cluster| cluster.nodes[follower].status().leader.is_none());
-    assert_eq!(
-        time_out(&mut cluster, follower, set_metadata("x")),
-        Unavailable::NoLeader.into()
-    );
+    assert_eq!(time_out(&mut cluster, follower, set_metadata("x")), Unavailable::NoLeader.into());
     cluster.heal();
     cluster.advance(5 * ELECTION_TIMEOUT);
     assert_eq!(cluster.nodes[leader].status().members_version, version);
@@ -286,9 +272,7 @@ fn conditional_self_removal_does_not_claim_another_removal() {
     cluster.drop_messages(|message| matches!(message.body, Body::Forward(_)));
     let outdated = MemberChange::new().remove(id(follower)).if_version(0);
     let own = cluster.nodes[follower].replica.change_members(outdated);
-    cluster
-        .change(leader, Change::Remove(id(follower)))
-        .unwrap();
+    cluster.change(leader, Change::Remove(id(follower))).unwrap();
     assert_eq!(cluster.await_stop(follower), StopReason::Removed);
     assert_eq!(outcome(own), Err(MembersError::Unknown));
 }
@@ -303,12 +287,7 @@ fn conflicting_ping(founder: &Node) -> Message {
         settings_hash: founder.status().membership().settings_hash,
         ..Ping::default()
     };
-    Message {
-        cluster: 2,
-        to: MemberId::new(1, 2),
-        body: Body::Ping(ping.into()),
-        ..heartbeat()
-    }
+    Message { cluster: 2, to: MemberId::new(1, 2), body: Body::Ping(ping.into()), ..heartbeat() }
 }
 
 /// The founder's last step commits both its change and an entry of a later term, but ends before

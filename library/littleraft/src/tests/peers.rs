@@ -6,11 +6,7 @@ use littleraft_core::message::{AppendEntries, Body, Ping};
 use super::fixture::{Node, SECOND, empty_append, heartbeat};
 
 fn ping(source: &str) -> Box<Ping> {
-    Box::new(Ping {
-        source: source.into(),
-        target: "1".into(),
-        ..Ping::default()
-    })
+    Box::new(Ping { source: source.into(), target: "1".into(), ..Ping::default() })
 }
 
 /// Returns the addresses to which a replica replies.
@@ -19,19 +15,12 @@ fn replies(messages: impl IntoIterator<Item = Message>) -> Vec<String> {
     for message in messages {
         node.deliver(message);
     }
-    let pongs = node
-        .sent
-        .try_iter()
-        .filter(|(_, message)| matches!(message.body, Body::Pong(..)));
+    let pongs = node.sent.try_iter().filter(|(_, message)| matches!(message.body, Body::Pong(..)));
     pongs.map(|(address, _)| address).collect()
 }
 
 fn foreign_ping(port: u32) -> Message {
-    Message {
-        cluster: 2,
-        body: Body::Ping(ping(&format!("host:{port}"))),
-        ..heartbeat()
-    }
+    Message { cluster: 2, body: Body::Ping(ping(&format!("host:{port}"))), ..heartbeat() }
 }
 
 #[test]
@@ -46,10 +35,7 @@ fn each_warning_has_its_own_rate_limit() {
         for port in [1, 1, 2, 1, 2] {
             node.deliver(foreign_ping(port));
         }
-        assert_eq!(
-            ["host:1", "host:2"].map(|peer| node.count_warnings(peer)),
-            [count; 2]
-        );
+        assert_eq!(["host:1", "host:2"].map(|peer| node.count_warnings(peer)), [count; 2]);
         node.advance(60 * SECOND);
     }
 }
@@ -59,10 +45,7 @@ fn peer_with_a_wrong_own_address_receives_a_reply() {
     let mut own = ping("1");
     own.target = "2".into();
     let bodies = [Body::Pong(own, Vec::new()), Body::Ping(ping("wrong"))];
-    let messages = bodies.map(|body| Message {
-        body,
-        ..heartbeat()
-    });
+    let messages = bodies.map(|body| Message { body, ..heartbeat() });
     assert_eq!(replies(messages), ["2", "wrong"]);
 }
 
@@ -71,14 +54,7 @@ fn leader_of_another_cluster_does_not_set_the_time() {
     let mut node = <Node>::scripted(SECOND);
     node.deliver(heartbeat());
     let before = node.status().time;
-    let body = Body::AppendEntries(AppendEntries {
-        time: 1 << 62,
-        ..empty_append()
-    });
-    node.deliver(Message {
-        cluster: 2,
-        body,
-        ..heartbeat()
-    });
+    let body = Body::AppendEntries(AppendEntries { time: 1 << 62, ..empty_append() });
+    node.deliver(Message { cluster: 2, body, ..heartbeat() });
     assert_eq!(node.status().time, before);
 }

@@ -31,11 +31,8 @@ struct Follower {
 
 impl Follower {
     fn new() -> Self {
-        let mut follower = Self {
-            node: Node::scripted(ELECTION_TIMEOUT),
-            term: 1,
-            last: LogId::default(),
-        };
+        let mut follower =
+            Self { node: Node::scripted(ELECTION_TIMEOUT), term: 1, last: LogId::default() };
         follower.append(&[], 0);
         follower
     }
@@ -58,34 +55,25 @@ impl Follower {
                 _ => None,
             })
             .collect();
-        let payloads: Vec<_> = forwards
-            .iter()
-            .map(|forward| &forward.proposal.payload)
-            .collect();
+        let payloads: Vec<_> = forwards.iter().map(|forward| &forward.proposal.payload).collect();
         assert_eq!(payloads, commands);
-        forwards
-            .try_into()
-            .expect("there should be one forward per command")
+        forwards.try_into().expect("there should be one forward per command")
     }
 
     /// Delivers these proposals as entries from the leader, with the given commit index.
     fn append(&mut self, forwards: &[&Forward], committed: u64) {
         let prev = self.last;
-        let entries = forwards.iter().map(
-            |Forward {
-                 number, proposal, ..
-             }| {
-                self.last = LogId::new(self.last.index + 1, self.term);
-                Entry {
-                    position: self.last,
-                    proposal: *number,
-                    kind: proposal.kind,
-                    time: 0,
-                    checksum: proposal.checksum,
-                    payload: proposal.payload.clone(),
-                }
-            },
-        );
+        let entries = forwards.iter().map(|Forward { number, proposal, .. }| {
+            self.last = LogId::new(self.last.index + 1, self.term);
+            Entry {
+                position: self.last,
+                proposal: *number,
+                kind: proposal.kind,
+                time: 0,
+                checksum: proposal.checksum,
+                payload: proposal.payload.clone(),
+            }
+        });
         let append = AppendEntries {
             header: RequestHeader::default(),
             prev_log: prev,
@@ -104,13 +92,7 @@ impl Follower {
         self.term += 1;
         self.last = last;
         let proposal = littleraft_core::Proposal::new(EntryKind::Noop, 0, "".into());
-        self.append(
-            &[&Forward {
-                number: 0,
-                proposal,
-            }],
-            0,
-        );
+        self.append(&[&Forward { number: 0, proposal }], 0);
     }
 
     fn commit(&mut self) {
@@ -118,11 +100,7 @@ impl Follower {
     }
 
     fn receive(&mut self, body: Body) {
-        let message = Message {
-            term: self.term,
-            body,
-            ..heartbeat()
-        };
+        let message = Message { term: self.term, body, ..heartbeat() };
         self.node.deliver(message);
     }
 
@@ -137,10 +115,8 @@ impl Follower {
     /// Delivers a snapshot in one chunk.
     fn install(&mut self, base: SnapshotMeta) {
         let mut data = Vec::new();
-        let mut snapshot = FullSnapshot {
-            sessions: Sessions::default().to_bytes(),
-            view: Vec::new(),
-        };
+        let mut snapshot =
+            FullSnapshot { sessions: Sessions::default().to_bytes(), view: Vec::new() };
         snapshot.write_to(&mut data).unwrap();
         let chunk = InstallSnapshot {
             rpc_id: 1,
@@ -265,10 +241,7 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
     follower.elect(LogId::default());
     let unsent = follower.propose("b");
     follower.advance(REQUEST_TIMEOUT);
-    assert_eq!(
-        outcome(sent),
-        Err(ProposeError::Unknown(UnknownCause::Timeout))
-    );
+    assert_eq!(outcome(sent), Err(ProposeError::Unknown(UnknownCause::Timeout)));
     assert_eq!(outcome(unsent), Err(Unavailable::NoLeader.into()));
     follower.commit();
     follower.forwarded(["a"]);
@@ -284,10 +257,7 @@ fn command_covered_by_a_snapshot_is_unknown_and_not_resent() {
     follower.forwarded(["a"]);
     follower.elect(LogId::default());
     follower.install(snapshot_at(9, 2));
-    assert_eq!(
-        outcome(pending),
-        Err(ProposeError::Unknown(UnknownCause::Snapshot))
-    );
+    assert_eq!(outcome(pending), Err(ProposeError::Unknown(UnknownCause::Snapshot)));
     follower.forwarded([]);
 }
 
@@ -315,10 +285,7 @@ fn stop_fails_sent_proposals_as_unknown_immediately() {
     follower.node.tasks.hold(TaskKind::Apply);
     drop(follower.node.replica.stop());
     follower.node.run();
-    assert_eq!(
-        outcome(pending),
-        Err(ProposeError::Unknown(UnknownCause::Stopped))
-    );
+    assert_eq!(outcome(pending), Err(ProposeError::Unknown(UnknownCause::Stopped)));
 }
 
 #[test]

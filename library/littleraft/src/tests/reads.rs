@@ -29,10 +29,7 @@ fn read_times_out_if_entries_never_arrive() {
     });
     assert_eq!(cluster.propose(leader, "x"), Ok(1));
     let index = cluster.nodes[leader].status().committed;
-    assert_eq!(
-        cluster.read(follower).err(),
-        Some(Unavailable::NotReached(index).into())
-    );
+    assert_eq!(cluster.read(follower).err(), Some(Unavailable::NotReached(index).into()));
     cluster.heal();
     assert_eq!(cluster.read(follower).unwrap().commands, ["x"]);
 }
@@ -43,9 +40,8 @@ fn read_at_least_does_not_wait_for_heartbeat() {
     for count in 1..=10 {
         assert_eq!(cluster.propose(leader, "x"), Ok(count));
         let index = cluster.nodes[leader].status().applied;
-        let pending = cluster.nodes[follower]
-            .replica
-            .read_at_least(index, |journal| journal.commands.len());
+        let pending =
+            cluster.nodes[follower].replica.read_at_least(index, |journal| journal.commands.len());
         cluster.advance(10 * TICK);
         assert!(pending.is_ready(), "read {count} is still waiting");
         assert_eq!(pending.wait(), Ok(count));
@@ -64,10 +60,7 @@ fn read_is_served_after_a_slow_read_index() {
     });
     node.advance(4 * SECOND);
     assert!(!pending.is_ready());
-    node.receive(Body::ReadIndexReply {
-        round: round.unwrap(),
-        index: Index::ZERO,
-    });
+    node.receive(Body::ReadIndexReply { round: round.unwrap(), index: Index::ZERO });
     assert_eq!(outcome(pending), Ok(()));
 }
 

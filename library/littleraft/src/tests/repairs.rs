@@ -19,10 +19,7 @@ fn unusable_received_snapshot_is_repaired() {
     cluster.nodes[follower].disk.corrupt_snapshot(|_| 40);
     cluster.nodes[follower].tasks.release(TaskKind::Apply);
     cluster.until(|cluster| {
-        cluster.nodes[follower]
-            .status()
-            .repair
-            .is_some_and(|repair| repair.finished_at.is_some())
+        cluster.nodes[follower].status().repair.is_some_and(|repair| repair.finished_at.is_some())
     });
     assert_eq!(cluster.read(follower).unwrap().commands, ["x", "x"]);
 }
@@ -30,17 +27,13 @@ fn unusable_received_snapshot_is_repaired() {
 #[test]
 fn status_shows_why_a_repair_waits() {
     let mut node = <Node>::scripted(SECOND);
-    node.replica
-        .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    node.replica.report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
     node.run();
     let pending = node.propose("x");
     node.run();
     node.advance(REQUEST_TIMEOUT);
     let status = node.status();
-    assert_eq!(
-        status.repair.unwrap().waiting,
-        Some(status.joining.unwrap().to_string())
-    );
+    assert_eq!(status.repair.unwrap().waiting, Some(status.joining.unwrap().to_string()));
     assert_eq!(outcome(pending), Err(Unavailable::Repairing.into()));
 }
 
@@ -54,8 +47,7 @@ fn unclaimed_result_is_dropped_before_a_repair() {
     node.run();
     assert!(read.is_ready());
     drop(read);
-    node.replica
-        .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    node.replica.report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
     node.run();
     assert!(node.replica.is_repairing());
     assert_eq!(Arc::strong_count(&files), 1);
@@ -82,10 +74,7 @@ fn unsearchable_directory_has_no_member_file() {
 #[test]
 fn inaccessible_stop_marker_is_not_treated_as_missing() {
     let disk = TestDisk::default();
-    let marker = StopMarker {
-        disk: Arc::new(disk.clone()),
-        dir: "/data".into(),
-    };
+    let marker = StopMarker { disk: Arc::new(disk.clone()), dir: "/data".into() };
     marker.check().unwrap();
     disk.fail_lookups(io::ErrorKind::Other);
     let error = marker.check().unwrap_err();
@@ -100,10 +89,7 @@ fn with_slow_member_file() -> Cluster {
 }
 
 fn is_writing(cluster: &mut Cluster) -> bool {
-    cluster.nodes[0]
-        .tasks
-        .kinds()
-        .contains(&TaskKind::MemberFile)
+    cluster.nodes[0].tasks.kinds().contains(&TaskKind::MemberFile)
 }
 
 fn finish_write(cluster: &mut Cluster) {
@@ -129,9 +115,7 @@ fn assert_file_is_current(cluster: &mut Cluster) {
 fn changes_during_a_write_are_merged_into_one_more_write() {
     let mut cluster = with_slow_member_file();
     for version in 1..=3 {
-        cluster
-            .change(0, Change::SetMetadata(id(0), version.to_string()))
-            .unwrap();
+        cluster.change(0, Change::SetMetadata(id(0), version.to_string())).unwrap();
     }
     finish_write(&mut cluster);
     finish_write(&mut cluster);
@@ -143,9 +127,7 @@ fn failed_write_is_retried_with_backoff() {
     let mut cluster = with_slow_member_file();
     for version in 1..=2 {
         cluster.nodes[0].disk.set_full(true);
-        cluster
-            .change(0, Change::SetMetadata(id(0), version.to_string()))
-            .unwrap();
+        cluster.change(0, Change::SetMetadata(id(0), version.to_string())).unwrap();
         for backoff in [100, 200, 400, 800, 1000] {
             finish_write(&mut cluster);
             let failed_at = cluster.elapsed;

@@ -18,9 +18,7 @@ fn large_command_does_not_overtake_waiting_commands() {
     let (mut cluster, leader, _) = Cluster::start();
     let commands = ["small".to_owned(), "x".repeat(8 << 10)];
     let commands = commands.iter().cycle().take(400);
-    let pending: Vec<_> = commands
-        .map(|command| cluster.nodes[leader].propose(command))
-        .collect();
+    let pending: Vec<_> = commands.map(|command| cluster.nodes[leader].propose(command)).collect();
     for (count, pending) in (1..).zip(pending) {
         assert_eq!(cluster.wait(pending), Ok(count));
     }
@@ -78,19 +76,15 @@ fn entries_beyond_new_leaders_log_are_proposed_again() {
         cluster.nodes[new].status().committed == cluster.nodes[new].status().last_index
     });
     cluster.heal();
-    assert_eq!(
-        lost.map(|pending| cluster.wait(pending)),
-        [1, 2, 3, 4, 5].map(Ok)
-    );
+    assert_eq!(lost.map(|pending| cluster.wait(pending)), [1, 2, 3, 4, 5].map(Ok));
 }
 
 #[test]
 fn proposals_respect_their_timeouts() {
     let (mut cluster, old, _) = Cluster::start();
     let time_out = |cluster: &mut Cluster, command: &str, timeout| {
-        let pending = cluster.nodes[old]
-            .replica
-            .propose_with(command.to_owned(), with_timeout(timeout));
+        let pending =
+            cluster.nodes[old].replica.propose_with(command.to_owned(), with_timeout(timeout));
         // The timeout starts at the next tick, when the replica receives the proposal.
         cluster.advance(timeout);
         assert!(!pending.is_ready());
@@ -120,10 +114,7 @@ fn proposal_waits_for_leader_until_timeout() {
     cluster.nodes[follower].tasks.crash();
     cluster.nodes[3 - old - follower].tasks.crash();
     cluster.until(|cluster| cluster.nodes[old].status().leader.is_none());
-    assert_eq!(
-        cluster.propose(old, "lost"),
-        Err(Unavailable::NoLeader.into())
-    );
+    assert_eq!(cluster.propose(old, "lost"), Err(Unavailable::NoLeader.into()));
     assert_eq!(cluster.read(old).err(), Some(Unavailable::NoLeader.into()));
     let waiting = cluster.nodes[old].propose("found");
     cluster.restart(follower);

@@ -17,10 +17,9 @@ fn propose(
     command: &str,
     request_id: RequestId,
 ) -> Result<usize, ProposeError> {
-    let pending = cluster.nodes[node].replica.propose_with(
-        command.to_owned(),
-        ProposeOptions::new().request_id(request_id),
-    );
+    let pending = cluster.nodes[node]
+        .replica
+        .propose_with(command.to_owned(), ProposeOptions::new().request_id(request_id));
     Ok(cluster.wait(pending)?.response)
 }
 
@@ -72,12 +71,8 @@ fn commands_apply_once_across_failovers() {
         let keys = sessions.each_mut().map(Session::next_request_id);
         let commands = [0, 1, 2].map(|node| format!("{round}: {node}"));
         let attempt = |cluster: &mut Cluster, node: usize| {
-            let options = ProposeOptions::new()
-                .request_id(keys[node])
-                .timeout(50 * TICK);
-            cluster.nodes[node]
-                .replica
-                .propose_with(commands[node].to_owned(), options)
+            let options = ProposeOptions::new().request_id(keys[node]).timeout(50 * TICK);
+            cluster.nodes[node].replica.propose_with(commands[node].to_owned(), options)
         };
         let mut attempts = [0, 1, 2].map(|node| Some(attempt(&mut cluster, node)));
         cluster.advance(round * TICK);
@@ -89,14 +84,10 @@ fn commands_apply_once_across_failovers() {
                 cluster.heal();
             }
             for (node, slot) in attempts.iter_mut().enumerate() {
-                if let Some(Err(error)) = slot
-                    .take_if(|pending| pending.is_ready())
-                    .map(Pending::wait)
+                if let Some(Err(error)) =
+                    slot.take_if(|pending| pending.is_ready()).map(Pending::wait)
                 {
-                    assert!(
-                        error.is_unknown() || error == Unavailable::NoLeader.into(),
-                        "{error}"
-                    );
+                    assert!(error.is_unknown() || error == Unavailable::NoLeader.into(), "{error}");
                     *slot = Some(attempt(cluster, node));
                 }
             }
@@ -124,20 +115,13 @@ fn invalid_session_attempts_are_rejected() {
     let session = session.id() + 1_000;
     let unknown = RequestId { session, ..open };
     for (command, request_id, error) in [
-        (
-            "first",
-            first,
-            ProposeError::ResponseDiscarded { number: 1 },
-        ),
+        ("first", first, ProposeError::ResponseDiscarded { number: 1 }),
         ("open", unknown, ProposeError::SessionExpired { session }),
         ("other", third, ProposeError::SequenceReused { number: 3 }),
     ] {
         assert!(error.to_string().contains("not applied"), "{error}");
         for node in [leader, follower] {
-            assert_eq!(
-                propose(&mut cluster, node, command, request_id),
-                Err(error.clone())
-            );
+            assert_eq!(propose(&mut cluster, node, command, request_id), Err(error.clone()));
         }
     }
     assert_eq!(cluster.read(follower).unwrap().commands, ["third"]);

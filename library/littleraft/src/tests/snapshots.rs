@@ -27,9 +27,8 @@ fn snapshot_is_taken_on_request() {
 
 /// Returns a sole member with a snapshot of 115 kB, which exceeds the minimum threshold.
 fn with_large_snapshot() -> Cluster {
-    let (mut cluster, node, _) = <Cluster>::start_with(1, |settings| {
-        settings.config.snapshot_bytes = 20_000..=1_000_000
-    });
+    let (mut cluster, node, _) =
+        <Cluster>::start_with(1, |settings| settings.config.snapshot_bytes = 20_000..=1_000_000);
     assert_eq!(triggers(&mut cluster, 2), [2]);
     cluster.propose(node, "x".repeat(95_000)).unwrap();
     cluster
@@ -208,9 +207,7 @@ fn transfer_ends_if_its_follower_is_removed_and_added_again() {
     cluster.until(|cluster| cluster.nodes[follower].count_warnings("receive a snapshot") > 0);
     cluster.isolate(follower);
     let member = cluster.nodes[leader].status().members[follower].clone();
-    cluster
-        .change(leader, Change::Remove(id(follower)))
-        .unwrap();
+    cluster.change(leader, Change::Remove(id(follower))).unwrap();
     drop(cluster.nodes[leader].change(Change::Add(member)));
     cluster.advance(10 * TICK);
     cluster.heal();
@@ -228,9 +225,6 @@ fn idle_replica_has_three_tasks_after_a_transfer() {
     assert_eq!(cluster.read(follower).unwrap().snapshots_restored, 1);
     cluster.advance(SECOND);
     for node in &cluster.nodes {
-        assert_eq!(
-            node.tasks.kinds(),
-            [TaskKind::Raft, TaskKind::Log, TaskKind::Apply]
-        );
+        assert_eq!(node.tasks.kinds(), [TaskKind::Raft, TaskKind::Log, TaskKind::Apply]);
     }
 }

@@ -21,16 +21,11 @@ fn start(
 #[test]
 fn imported_state_belongs_to_one_cluster() {
     let open = || WorkerEnv::new().storage;
-    let mut store = Store {
-        data: vec![1],
-        ..Store::default()
-    };
+    let mut store = Store { data: vec![1], ..Store::default() };
     let error = start(&mut open(), 1, &mut store).unwrap_err();
     assert!(matches!(error, StartError::ExistingState), "{error}");
     let mut storage = open();
-    storage
-        .import(&mut store, &initial_snapshot_meta(1, 3).membership)
-        .unwrap();
+    storage.import(&mut store, &initial_snapshot_meta(1, 3).membership).unwrap();
     start(&mut storage, 1, &mut store).unwrap();
     let error = start(&mut open(), 2, &mut store).unwrap_err();
     assert!(matches!(error, StartError::ForeignState), "{error}");
@@ -42,12 +37,7 @@ fn import_restores_a_snapshot_that_has_lost_its_log() {
     let env = WorkerEnv::new();
     env.save_snapshot(&snapshot_at(5, 2), rmp_serde::to_vec(&["saved"]).unwrap());
     let mut storage = env.restart().storage;
-    storage
-        .import(
-            &mut Journal::default(),
-            &initial_snapshot_meta(2, 3).membership,
-        )
-        .unwrap();
+    storage.import(&mut Journal::default(), &initial_snapshot_meta(2, 3).membership).unwrap();
     assert_eq!(storage.restored.base.position, LogId::new(6, 1));
     let mut restarted = Journal::default();
     start(&mut storage, 2, &mut restarted).unwrap();

@@ -65,19 +65,13 @@ fn new_leader_continues_the_cluster_time() {
     let mut node = <Node>::scripted(60 * SECOND);
     let start = node.tasks.host.now();
     let time = start.wall - nanos(3600 * SECOND);
-    node.receive(Body::AppendEntries(AppendEntries {
-        time,
-        ..empty_append()
-    }));
+    node.receive(Body::AppendEntries(AppendEntries { time, ..empty_append() }));
     node.elect();
     let elapsed = node.tasks.host.monotonic() - start.monotonic;
     node.tasks.crash();
     let log = node.disk.open_storage(heartbeat().to).restored;
     let advance = log.tail[0].time - time;
-    assert!(
-        (elapsed..=elapsed + elapsed / 10).contains(&advance),
-        "{advance}"
-    );
+    assert!((elapsed..=elapsed + elapsed / 10).contains(&advance), "{advance}");
 }
 
 /// The follower's log is empty after it installs a snapshot. If it became the leader with an

@@ -28,14 +28,8 @@ fn follower_forwards_a_transfer_to_its_leader() {
 fn transfer_on_a_follower_fails_without_a_reachable_leader() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.isolate(follower);
-    assert_eq!(
-        cluster.transfer(follower, None),
-        Err(TransferError::TimedOut)
-    );
-    assert_eq!(
-        cluster.transfer(follower, None),
-        Err(Unavailable::NoLeader.into())
-    );
+    assert_eq!(cluster.transfer(follower, None), Err(TransferError::TimedOut));
+    assert_eq!(cluster.transfer(follower, None), Err(Unavailable::NoLeader.into()));
     assert_eq!(cluster.leader(), leader);
 }
 
@@ -75,10 +69,7 @@ fn learner_does_not_count_toward_the_majority_of_others() {
     let (mut cluster, leader, _) = <Cluster>::start_with(1, |_| {});
     assert_eq!(majorities(&mut cluster, [leader]), [false]);
     let new = cluster.add_node();
-    let learner = Member {
-        role: Some(littleraft_core::Role::Learner),
-        ..voter(new)
-    };
+    let learner = Member { role: Some(littleraft_core::Role::Learner), ..voter(new) };
     cluster.change(leader, Change::Add(learner)).unwrap();
     assert_eq!(majorities(&mut cluster, [leader, new]), [false, true]);
 }

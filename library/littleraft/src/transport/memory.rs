@@ -44,11 +44,7 @@ impl MemoryCluster {
 
     /// Returns the transport for the replica `id`, by which [`cut`](Self::cut) refers to it.
     pub fn link<I: Into<ReplicaId>>(&self, id: I) -> impl Cluster + use<I> {
-        MemoryLink {
-            hub: self.clone(),
-            id: id.into(),
-            number: None,
-        }
+        MemoryLink { hub: self.clone(), id: id.into(), number: None }
     }
 
     /// Drops all further messages from `from` to `to`. The opposite direction is unaffected.

@@ -53,10 +53,7 @@ impl Counter {
 
     /// Opens a counter that becomes durable only in `sync`.
     pub fn buffered(disk: &Disk) -> Self {
-        Self {
-            buffer: Some(Disk::default()),
-            ..Self::open(disk)
-        }
+        Self { buffer: Some(Disk::default()), ..Self::open(disk) }
     }
 }
 
@@ -88,11 +85,7 @@ impl RawStateMachine for Counter {
 impl DurableStateMachine for Counter {
     fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         let target = self.buffer.as_ref().unwrap_or(&self.disk);
-        *target.0.lock() = Record {
-            count: self.count,
-            position,
-            library: library.clone(),
-        };
+        *target.0.lock() = Record { count: self.count, position, library: library.clone() };
         Ok(())
     }
 

@@ -116,9 +116,8 @@ impl<H: Hub> Journals<H> {
         machine: Journal,
         adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
     ) {
-        let replica = adjust(self.builder(id))
-            .start(prepared(machine))
-            .expect("replica should start");
+        let replica =
+            adjust(self.builder(id)).start(prepared(machine)).expect("replica should start");
         self.replicas[id as usize - 1] = Some(replica);
     }
 
@@ -131,9 +130,7 @@ impl<H: Hub> Journals<H> {
     }
 
     pub fn at(&self, id: u64) -> &Replica<Journal> {
-        self.replicas[id as usize - 1]
-            .as_ref()
-            .expect("replica should be running")
+        self.replicas[id as usize - 1].as_ref().expect("replica should be running")
     }
 
     pub fn running(&self) -> impl Iterator<Item = &Replica<Journal>> {

@@ -48,10 +48,7 @@ impl Proxy {
                 accepting.accept(connection);
             }
         });
-        Self {
-            address: address.to_owned(),
-            shared,
-        }
+        Self { address: address.to_owned(), shared }
     }
 
     /// Returns the number of bytes that reached the target.
@@ -118,9 +115,7 @@ impl Shared {
                 break;
             }
             if is_counted {
-                let before = self
-                    .forwarded_bytes
-                    .fetch_add(count as u64, Ordering::SeqCst);
+                let before = self.forwarded_bytes.fetch_add(count as u64, Ordering::SeqCst);
                 let limit = *self.throttle_after.lock();
                 if limit.is_some_and(|limit| before >= limit) {
                     thread::sleep(THROTTLE_DELAY * count as u32);

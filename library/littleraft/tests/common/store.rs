@@ -62,15 +62,7 @@ impl Store {
         };
         let stored = Arc::new(current.clone());
         let is_corrupt = AtomicBool::new(false);
-        Ok(Self {
-            file,
-            mode,
-            current,
-            stored,
-            crashes: false,
-            fails_to_sync: false,
-            is_corrupt,
-        })
+        Ok(Self { file, mode, current, stored, crashes: false, fails_to_sync: false, is_corrupt })
     }
 
     /// Opens a store whose `commit` fails.
@@ -152,10 +144,7 @@ impl DurableStateMachine for Store {
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {
-        (
-            self.stored.position,
-            LibraryState(self.stored.library.clone().into()),
-        )
+        (self.stored.position, LibraryState(self.stored.library.clone().into()))
     }
 
     fn is_empty(&self) -> io::Result<bool> {

@@ -49,9 +49,7 @@ impl ProxiedCluster {
                 .listen(hosts.address(BEHIND_PROXY)),
             _ => builder.members(hosts.members(2)),
         };
-        builder
-            .start_any(prepared(machine))
-            .expect("replica should start")
+        builder.start_any(prepared(machine)).expect("replica should start")
     }
 
     /// Starts the two initial members, and adds the straggler as a learner that is not running.
@@ -68,11 +66,9 @@ impl ProxiedCluster {
     pub fn interrupt_transfer<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
         let follower = until_some("most of the snapshot is stored", || {
             let followers = senders.iter().flat_map(|sender| sender.status().followers);
-            followers
-                .filter(|follower| follower.id.0 == STRAGGLER)
-                .find(|follower| {
-                    follower.snapshot_bytes >= STATE_BYTES * 3 / 4 || follower.durable > 0
-                })
+            followers.filter(|follower| follower.id.0 == STRAGGLER).find(|follower| {
+                follower.snapshot_bytes >= STATE_BYTES * 3 / 4 || follower.durable > 0
+            })
         });
         self.proxy.cut();
         assert_eq!(follower.durable, 0, "the transfer finished before the cut");
@@ -81,10 +77,7 @@ impl ProxiedCluster {
 
     pub fn assert_little_was_resent(&self, bytes_before_cut: u64) {
         let forwarded_bytes = self.proxy.forwarded_bytes();
-        assert!(
-            forwarded_bytes > STATE_BYTES,
-            "only {forwarded_bytes} bytes were transferred"
-        );
+        assert!(forwarded_bytes > STATE_BYTES, "only {forwarded_bytes} bytes were transferred");
         // Chunks that follow a lost one are sent twice.
         let after_cut = forwarded_bytes - bytes_before_cut;
         assert!(
@@ -116,9 +109,6 @@ pub fn assert_caught_up(straggler: &Replica<Journal>, expected: &Replica<Journal
     let all = |journal: &Journal| (journal.commands.clone(), journal.restored > 0);
     let expected = wait(expected.read(|journal| journal.commands.clone()));
     let (commands, is_restored) = wait(straggler.read(all)).expect("read should succeed");
-    assert!(
-        Ok(commands) == expected,
-        "the replicas have different commands"
-    );
+    assert!(Ok(commands) == expected, "the replicas have different commands");
     assert!(is_restored, "the replica did not restore a snapshot");
 }

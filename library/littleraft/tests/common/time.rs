@@ -65,11 +65,7 @@ impl VirtualTime {
         RUNS.with_borrow_mut(|runs| {
             let number = runs.keys().next_back().map_or(0, |last| last + 1);
             runs.insert(number, (run, cluster.clone()));
-            Self {
-                number,
-                cluster,
-                _watchdog: Watchdog::start(),
-            }
+            Self { number, cluster, _watchdog: Watchdog::start() }
         })
     }
 
@@ -117,11 +113,7 @@ pub fn is_virtual() -> bool {
 pub fn now() -> Duration {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     thread_local!(static VIRTUAL_ORIGIN: tokio::time::Instant = tokio::time::Instant::now());
-    if is_virtual() {
-        VIRTUAL_ORIGIN.with(tokio::time::Instant::elapsed)
-    } else {
-        ORIGIN.elapsed()
-    }
+    if is_virtual() { VIRTUAL_ORIGIN.with(tokio::time::Instant::elapsed) } else { ORIGIN.elapsed() }
 }
 
 pub fn sleep(duration: Duration) {

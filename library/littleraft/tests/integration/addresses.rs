@@ -53,9 +53,8 @@ fn two_replicas_swap_addresses() {
         stop(replicas);
         let [first, _second] = [1, 2].map(|id| hosts.start(moved(hosts, id, 2, 3 - id)));
         propose(&first, "swapped");
-        let change = MemberChange::new()
-            .set_address(1, hosts.address(2))
-            .set_address(2, hosts.address(1));
+        let change =
+            MemberChange::new().set_address(1, hosts.address(2)).set_address(2, hosts.address(1));
         wait(first.change_members(change)).unwrap();
     });
 }
@@ -111,10 +110,7 @@ fn leftover_process_does_not_take_the_address_of_a_member() {
     stop([third]);
     await_status(&first, |status| !status.others_form_majority);
     for host in [1, 2] {
-        hosts.await_report(
-            host,
-            "cannot use replica 3 at host-3: it belongs to cluster",
-        );
+        hosts.await_report(host, "cannot use replica 3 at host-3: it belongs to cluster");
     }
     let third = start_third();
     stop([second]);

@@ -31,9 +31,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
     let dir = TempDir::new().unwrap();
     let other = TempDir::new().unwrap();
     let mut initial_members = members(4);
-    let (_, fourth) = initial_members
-        .pop()
-        .expect("member list should not be empty");
+    let (_, fourth) = initial_members.pop().expect("member list should not be empty");
     let first = &initial_members[0].1;
     let third = &initial_members[2].1;
     let builder = |id: u64, dir: &TempDir| {
@@ -41,17 +39,12 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         builder.timing(timing())
     };
     let error = |builder: Builder<Journal>| {
-        let started = builder
-            .start(Journal::default)
-            .and_then(await_start)
-            .map(drop);
+        let started = builder.start(Journal::default).and_then(await_start).map(drop);
         started.expect_err("the attempt should fail").to_string()
     };
     // A replica that cannot determine whether the mistake is its own keeps trying.
     let joining_reason = |builder: Builder<Journal>, text: &str| {
-        let replica = builder
-            .start(Journal::default)
-            .expect("replica should start");
+        let replica = builder.start(Journal::default).expect("replica should start");
         let reason = |status: &Status| status.joining.as_ref().map(ToString::to_string);
         let status = await_status(&replica, |status| {
             reason(status).is_some_and(|reason| reason.contains(text))
@@ -65,16 +58,12 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
     let cluster = [1, 2, 3].map(|id| {
         let sender = sender.clone();
         let initial_member =
-            builder(id, &dir)
-                .members(initial_members.clone())
-                .observer(move |event| {
-                    if let Event::Warning(text) = event {
-                        let _ = sender.send(text.clone());
-                    }
-                });
-        initial_member
-            .start(Journal::default)
-            .expect("replica should start")
+            builder(id, &dir).members(initial_members.clone()).observer(move |event| {
+                if let Event::Warning(text) = event {
+                    let _ = sender.send(text.clone());
+                }
+            });
+        initial_member.start(Journal::default).expect("replica should start")
     });
     cluster.iter().for_each(await_joined);
     wait(cluster[0].read(|_| ())).expect("read should succeed");
@@ -83,11 +72,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         let changed = wait(cluster[0].change_members(change));
         changed.expect_err("the attempt should fail").to_string()
     };
-    let unknown_session = RequestId {
-        session: 999,
-        number: 1,
-        settled: 1,
-    };
+    let unknown_session = RequestId { session: 999, number: 1, settled: 1 };
 
     let rows: &[Row<'_>] = &[
         (
@@ -101,13 +86,9 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
                 // The reply goes to the member at that address, so only the leader can report the
                 // mistake.
                 let joiner = join(4, first).address(third).listen(&fourth);
-                let joiner = joiner
-                    .start(Journal::default)
-                    .expect("replica should start");
+                let joiner = joiner.start(Journal::default).expect("replica should start");
                 let warning = until_some("a warning", || {
-                    warnings
-                        .try_iter()
-                        .find(|text| text.contains("cannot admit replica 4"))
+                    warnings.try_iter().find(|text| text.contains("cannot admit replica 4"))
                 });
                 stop([joiner]);
                 warning
@@ -144,20 +125,10 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             &|| joining_reason(join(4, &web_server()), "127.0.0.1:"),
             "no member has replied",
         ),
-        (
-            "connect with another protocol version",
-            &|| greet_as_version(99, first),
-            "version",
-        ),
+        ("connect with another protocol version", &|| greet_as_version(99, first), "version"),
         (
             "start a second replica in the same directory",
-            &|| {
-                error(
-                    builder(1, &dir)
-                        .members(initial_members.clone())
-                        .listen(&fourth),
-                )
-            },
+            &|| error(builder(1, &dir).members(initial_members.clone()).listen(&fourth)),
             "in use",
         ),
         (
@@ -175,11 +146,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             &|| change(MemberChange::new().add(4, "host")),
             "expected host:port",
         ),
-        (
-            "submit an empty change",
-            &|| change(MemberChange::new()),
-            "change is empty",
-        ),
+        ("submit an empty change", &|| change(MemberChange::new()), "change is empty"),
         (
             "use an unknown session",
             &|| {
@@ -193,15 +160,8 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
     ];
     for (what, attempt, text) in rows {
         let message = attempt();
-        assert!(
-            message.contains(text),
-            "{what}: unexpected error: {message}"
-        );
-        assert_eq!(
-            cluster[0].status().members_version,
-            version,
-            "{what}: the membership changed"
-        );
+        assert!(message.contains(text), "{what}: unexpected error: {message}");
+        assert_eq!(cluster[0].status().members_version, version, "{what}: the membership changed");
     }
 
     let commands = wait(cluster[0].read(|journal| journal.commands.len()));
@@ -212,10 +172,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
 /// Starts a server that speaks HTTP, and returns its address.
 fn web_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = listener
-        .local_addr()
-        .expect("listener should be bound")
-        .to_string();
+    let address = listener.local_addr().expect("listener should be bound").to_string();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
@@ -231,14 +188,10 @@ fn greet_as_version(version: u16, address: &str) -> String {
     greeting.extend(version.to_le_bytes());
     greeting.extend(4_u16.to_le_bytes());
     greeting.extend([0; 4]);
-    stream
-        .set_read_timeout(Some(TIMEOUT))
-        .expect("timeout should be valid");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("timeout should be valid");
     stream.write_all(&greeting).expect("write should succeed");
     let mut response = Vec::new();
-    stream
-        .read_to_end(&mut response)
-        .expect("replica should respond");
+    stream.read_to_end(&mut response).expect("replica should respond");
     String::from_utf8_lossy(&response).into_owned()
 }
 
@@ -251,22 +204,15 @@ fn without_certificate() -> String {
     let tls = Tls::from_files(own.certificate, own.key, authority.certificate());
     let replica = test_builder(1).members(members[..1].to_vec());
     let replica = replica.tls(tls);
-    let replica = replica
-        .data_dir(dir.path().join("1"))
-        .start(Journal::default)
-        .and_then(await_start);
+    let replica =
+        replica.data_dir(dir.path().join("1")).start(Journal::default).and_then(await_start);
     let replica = replica.expect("replica should start");
     wait(replica.read(|_| ())).expect("read should succeed");
     let joiner = test_builder(2).data_dir(dir.path().join("2"));
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
-    let joiner = joiner
-        .start(Journal::default)
-        .expect("replica should start");
+    let joiner = joiner.start(Journal::default).expect("replica should start");
     let status = await_status(&joiner, |status| status.joining.is_some());
     assert_eq!(replica.status().members.len(), 1);
     stop([replica, joiner]);
-    status
-        .joining
-        .expect("replica should be joining")
-        .to_string()
+    status.joining.expect("replica should be joining").to_string()
 }

@@ -55,11 +55,7 @@ fn different_settings_block_the_bootstrap_until_they_are_corrected() {
 fn equivalent_address_spellings_are_accepted() {
     let hosts = Hosts::tcp();
     let respell = |(id, address): (u64, String)| (id, address.replace("127.0.0.1", "LocalHost"));
-    let respelled = |id| {
-        hosts
-            .builder(id)
-            .members(hosts.members(3).into_iter().map(respell))
-    };
+    let respelled = |id| hosts.builder(id).members(hosts.members(3).into_iter().map(respell));
     let [first, second, third] = [hosts.initial(1, 3), respelled(2), hosts.initial(3, 3)]
         .map(|builder| hosts.start(builder));
     assert_eq!(wait(second.propose("together".into())), Ok(1));
@@ -89,15 +85,9 @@ fn rejected_replica_reports_peer_and_reason() {
     let Err(ProposeError::Unavailable(Unavailable::Rejected(rejected))) = proposed else {
         panic!("expected a rejection, got {proposed:?}");
     };
-    assert!(
-        rejected.reason.contains("start it with `join`"),
-        "{rejected:?}"
-    );
+    assert!(rejected.reason.contains("start it with `join`"), "{rejected:?}");
     let read = wait(fourth.read(|_| ()));
-    assert!(
-        matches!(read, Err(ReadError::Unavailable(Unavailable::Rejected(_)))),
-        "{read:?}"
-    );
+    assert!(matches!(read, Err(ReadError::Unavailable(Unavailable::Rejected(_)))), "{read:?}");
     assert_eq!(first.status().members.len(), 3);
 }
 
@@ -113,10 +103,7 @@ fn wiped_majority_does_not_bootstrap_again() {
 
     let _third = hosts.start(hosts.initial(3, 3));
     for replica in &wiped {
-        await_joining(
-            replica,
-            &JoinError::ExistingCluster(hosts.address(3).into()),
-        );
+        await_joining(replica, &JoinError::ExistingCluster(hosts.address(3).into()));
         assert_eq!(replica.status().cluster_id, 0);
     }
     hosts.assert_data_is_kept(3);
@@ -159,10 +146,5 @@ fn request_before_the_bootstrap_names_the_missing_members() {
     let hosts = Hosts::new();
     let first = hosts.start(with_short_timeout(hosts.initial(1, 3)));
     let error = wait(first.propose(FIRST.into())).unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains("waiting for replica 2, replica 3"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("waiting for replica 2, replica 3"), "{error}");
 }

@@ -52,10 +52,7 @@ impl StateMachine for App {
     }
 
     fn on_timer(&mut self, _: &Context) {
-        assert!(
-            matches!(self.timer.take(), Some((_, false))),
-            "injected panic"
-        );
+        assert!(matches!(self.timer.take(), Some((_, false))), "injected panic");
     }
 
     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
@@ -89,9 +86,8 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 #[test]
 fn panic_in_a_read_only_callback_fails_only_its_request() {
     let hosts = Hosts::new();
-    let builder = builder(&hosts).config(test_config(|config| {
-        config.digest_interval = Duration::from_millis(20)
-    }));
+    let builder = builder(&hosts)
+        .config(test_config(|config| config.digest_interval = Duration::from_millis(20)));
     let replica = builder.start(App::default).unwrap();
     assert_eq!(wait(replica.query_leader("")), Err(ReadError::Panicked));
 
@@ -113,10 +109,7 @@ fn panic_in_a_timer_names_its_entry() {
     let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
     let set = wait(set).unwrap();
     let reason = until_some("the replica stops", || replica.status().stopped);
-    assert!(
-        matches!(reason, StopReason::Command { index, .. } if index > set.index),
-        "{reason}"
-    );
+    assert!(matches!(reason, StopReason::Command { index, .. } if index > set.index), "{reason}");
     stop([replica]);
 
     let replica = start(&hosts);
@@ -208,19 +201,10 @@ impl raw::DurableStateMachine for Store {
 #[test]
 fn digests_and_timers_see_committed_state() {
     const PROCESS: u64 = 7;
-    let mut state = Replicated::new(
-        Store::default(),
-        SnapshotMeta::default(),
-        Sessions::default(),
-        1,
-    );
+    let mut state =
+        Replicated::new(Store::default(), SnapshotMeta::default(), Sessions::default(), 1);
     state.compare_digests(PROCESS, false);
-    let batch = [
-        EntryKind::Command,
-        EntryKind::Wake,
-        EntryKind::Command,
-        EntryKind::Digest,
-    ];
+    let batch = [EntryKind::Command, EntryKind::Wake, EntryKind::Command, EntryKind::Digest];
     for (index, kind) in (1..).zip(batch) {
         // In a digest entry, this payload requests the digest.
         let payload = DigestCommand::Take(vec![PROCESS]).to_bytes();

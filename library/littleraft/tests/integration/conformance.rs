@@ -25,10 +25,7 @@ macro_rules! state_machine {
 
 fn assert_broken(checked: Result<(), Violation>, requirement: &str, found: &str) {
     let error = checked.expect_err("the check should fail");
-    assert!(
-        error.requirement.contains(requirement) && error.found.contains(found),
-        "{error}"
-    );
+    assert!(error.requirement.contains(requirement) && error.found.contains(found), "{error}");
 }
 
 #[test]
@@ -129,11 +126,7 @@ impl Store {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
             Err(error) => return Err(error),
         };
-        Ok(Self {
-            file,
-            design,
-            record,
-        })
+        Ok(Self { file, design, record })
     }
 
     fn save(&self) -> io::Result<()> {

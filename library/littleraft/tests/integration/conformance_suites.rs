@@ -41,10 +41,7 @@ impl std::fmt::Debug for Journal {
 /// Asserts that the check has detected this violation.
 fn assert_detected(checked: Result<(), Violation>, requirement: &str, found: &str) {
     let error = checked.expect_err("the check should fail").to_string();
-    assert!(
-        error.contains(requirement) && error.contains(found),
-        "{error}"
-    );
+    assert!(error.contains(requirement) && error.contains(found), "{error}");
 }
 
 /// A link that passes each message through a function, which may drop it.
@@ -70,12 +67,7 @@ impl<C: Cluster> Cluster for FaultyLink<C> {
 #[test]
 fn transport_that_alters_messages_is_detected() {
     let hub = MemoryCluster::new();
-    let alter = |message: Box<Message>| {
-        Some(Box::new(Message {
-            term: 9,
-            ..*message
-        }))
-    };
+    let alter = |message: Box<Message>| Some(Box::new(Message { term: 9, ..*message }));
     let checked = littleraft_testing::cluster(["one", "two", "three"], |id| FaultyLink {
         link: hub.link(id),
         fault: alter,
@@ -158,15 +150,7 @@ fn faulty_state_machine_is_detected() {
         Nondeterministic(created.get())
     };
     let checked = littleraft_testing::state_machine(factory, commands.clone());
-    assert_detected(
-        checked,
-        "the same responses",
-        "responses differ at command 0: 1 and 2",
-    );
+    assert_detected(checked, "the same responses", "responses differ at command 0: 1 and 2");
     let checked = littleraft_testing::state_machine(Forgetful::default, commands);
-    assert_detected(
-        checked,
-        "a snapshot restores",
-        "Forgetful(1) and Forgetful(0)",
-    );
+    assert_detected(checked, "a snapshot restores", "Forgetful(1) and Forgetful(0)");
 }

@@ -20,10 +20,7 @@ fn zeroed_log_tail_is_detected_after_a_clean_stop() {
     stop([replica]);
     zero_from_first_command(&hosts.data(1).join(FIRST_SEGMENT));
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
-    assert!(
-        matches!(error, StartError::Storage(StorageError::Corrupt(_))),
-        "{error}"
-    );
+    assert!(matches!(error, StartError::Storage(StorageError::Corrupt(_))), "{error}");
 }
 
 /// Copying the data directory of a running replica simulates a crash under write load.
@@ -87,10 +84,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     for (number, fault) in faults.into_iter().enumerate() {
         let data = dir.path().join(number.to_string());
         let builder = test_builder(1).members(members(1)).timing(timing());
-        let replica = builder
-            .data_dir(&data)
-            .start(Journal::default)
-            .and_then(await_start);
+        let replica = builder.data_dir(&data).start(Journal::default).and_then(await_start);
         let replica = replica.unwrap();
         assert_eq!(wait(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
@@ -109,11 +103,7 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     use littleraft_core::{Identity, Write};
 
     let dir = TempDir::new().unwrap();
-    let identity = Identity {
-        cluster: 1,
-        replica: 1.into(),
-        directory_id: 1,
-    };
+    let identity = Identity { cluster: 1, replica: 1.into(), directory_id: 1 };
     let disk = std::sync::Arc::new(RealDisk);
     let mut storage =
         Storage::open(disk, &dir.path().join("log"), Default::default(), &identity).unwrap();
@@ -125,8 +115,6 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
         base: Some(Box::default()),
         entries: [].into(),
     };
-    let error = storage
-        .append(&write)
-        .expect_err("the log should be closed");
+    let error = storage.append(&write).expect_err("the log should be closed");
     assert!(matches!(error, StorageError::Corrupt(_)), "{error}");
 }

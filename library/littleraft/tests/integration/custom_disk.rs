@@ -69,10 +69,7 @@ fn stop_marker_is_read_from_the_custom_disk() {
     disk.create_dir(Path::new("data")).unwrap();
     disk.replace_file(Path::new("data/diverged"), b"5").unwrap();
     let started = alone(disk).data_dir("data").start(Journal::default);
-    assert!(
-        matches!(started, Err(StartError::Blocked { .. })),
-        "{started:?}"
-    );
+    assert!(matches!(started, Err(StartError::Blocked { .. })), "{started:?}");
 }
 
 #[test]
@@ -108,8 +105,5 @@ fn durable_state_machine_is_not_repaired() {
     assert!(dir.path().join("3/state").is_dir() && !manifest.exists());
     disk.replace_file(&manifest, b"corrupt").unwrap();
     let started = start(3);
-    assert!(
-        matches!(started, Err(StartError::Storage(StorageError::Corrupt(_)))),
-        "{started:?}"
-    );
+    assert!(matches!(started, Err(StartError::Storage(StorageError::Corrupt(_)))), "{started:?}");
 }

@@ -54,10 +54,7 @@ impl Cluster {
     fn new(change: fn(&mut Config)) -> Self {
         let mut config = test_config(change);
         config.digest_interval = Duration::from_millis(200);
-        Self {
-            hosts: Hosts::new(),
-            config,
-        }
+        Self { hosts: Hosts::new(), config }
     }
 
     fn try_start(
@@ -65,10 +62,7 @@ impl Cluster {
         builder: Builder<Counter>,
         release: u64,
     ) -> Result<Replica<Counter>, StartError> {
-        let factory = move || Counter {
-            release,
-            ..Counter::default()
-        };
+        let factory = move || Counter { release, ..Counter::default() };
         let replica = builder.config(self.config.clone()).start(factory)?;
         Ok(self.hosts.track(replica))
     }
@@ -89,9 +83,7 @@ fn write_until<T>(through: &Replica<Counter>, mut result: impl FnMut() -> Option
 fn await_agreement(replicas: &[Replica<Counter>]) {
     let index = wait(replicas[0].propose(())).unwrap();
     let has_matched = |replica: &Replica<Counter>| replica.status().last_matching_digest > index;
-    write_until(&replicas[0], || {
-        replicas.iter().all(has_matched).then_some(())
-    });
+    write_until(&replicas[0], || replicas.iter().all(has_matched).then_some(()));
 }
 
 #[test]
@@ -99,9 +91,7 @@ fn mismatch_is_reported_and_remembered_without_a_stop() {
     let cluster = Cluster::new(|_| {});
     let new = cluster.start(1, NEW);
     let old = [2, 3].map(|id| cluster.start(id, OLD));
-    write_until(&new, || {
-        new.status().digest_mismatch.filter(|last| last.is_outvoted)
-    });
+    write_until(&new, || new.status().digest_mismatch.filter(|last| last.is_outvoted));
     let mismatch = write_until(&new, || old[0].status().digest_mismatch);
     assert_eq!((mismatch.peer, mismatch.is_outvoted), (new.id(), false));
     cluster.hosts.await_report(1, "and the majority");
@@ -144,12 +134,7 @@ fn stop_survives_a_restart_without_self_healing() {
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(new.status().digest_mismatch.unwrap().is_outvoted);
     stop([new]);
-    let error = cluster
-        .try_start(cluster.hosts.initial(1, 3), NEW)
-        .unwrap_err();
+    let error = cluster.try_start(cluster.hosts.initial(1, 3), NEW).unwrap_err();
     assert!(matches!(error, StartError::Blocked { .. }), "{error}");
-    assert!(
-        error.to_string().contains("only if the other members"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("only if the other members"), "{error}");
 }

@@ -95,9 +95,7 @@ fn flipped_bit_stops_leader() {
     // A diverged leader transfers leadership before it stops.
     until("a transfer", || has_transferred.load(Ordering::SeqCst));
     // The other replicas are intact and continue.
-    await_status(other, |status| {
-        status.leader.is_some_and(|new| new != leader.id())
-    });
+    await_status(other, |status| status.leader.is_some_and(|new| new != leader.id()));
     assert_eq!(wait(other.propose("more".into())), Ok(9));
     compare(other);
 }

@@ -20,9 +20,7 @@ fn three_replicas_agree_and_survive_restart() {
     let hosts = Hosts::new();
     let expected: Vec<String> = (0..50).map(|i| format!("command {i}")).collect();
     {
-        let cluster: Vec<_> = (1..=3)
-            .map(|id| hosts.start(hosts.initial(id, 3)))
-            .collect();
+        let cluster: Vec<_> = (1..=3).map(|id| hosts.start(hosts.initial(id, 3))).collect();
         for (i, command) in expected.iter().enumerate() {
             let applied = wait(cluster[i % 3].propose(command.clone().into()));
             assert_eq!(applied, Ok(i + 1));
@@ -32,9 +30,7 @@ fn three_replicas_agree_and_survive_restart() {
         }
         stop(cluster);
     }
-    let cluster: Vec<_> = (1..=3)
-        .map(|id| hosts.start(hosts.initial(id, 3)))
-        .collect();
+    let cluster: Vec<_> = (1..=3).map(|id| hosts.start(hosts.initial(id, 3))).collect();
     for replica in &cluster {
         assert_eq!(read_commands(replica), expected);
     }
@@ -104,20 +100,15 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
 
     let all = hosts.snapshots(1);
     all.iter().for_each(|path| flip_a_byte(path));
-    let before: Vec<Vec<u8>> = all
-        .iter()
-        .map(|path| std::fs::read(path).expect("file should be readable"))
-        .collect();
+    let before: Vec<Vec<u8>> =
+        all.iter().map(|path| std::fs::read(path).expect("file should be readable")).collect();
     for _ in 0..2 {
         let error = start().expect_err("start should fail without an intact snapshot");
         assert!(matches!(error, StartError::CorruptState(_)), "{error}");
         let text = error.to_string();
         assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
         let names_file = all.iter().any(|path| text.contains(path.to_str().unwrap()));
-        assert!(
-            names_file,
-            "the error does not name the corrupt file: {text}"
-        );
+        assert!(names_file, "the error does not name the corrupt file: {text}");
         assert!(text.contains("add it as a new member"), "{text}");
     }
     for (path, before) in all.iter().zip(before) {
@@ -133,12 +124,9 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     // lists only the remaining snapshots.
     let mut all = hosts.snapshots(1);
     let newest = all.pop().expect("a snapshot should exist");
-    all.iter()
-        .for_each(|path| std::fs::remove_file(path).expect("file should be removable"));
+    all.iter().for_each(|path| std::fs::remove_file(path).expect("file should be removable"));
     flip_a_byte(&newest);
-    let text = start()
-        .expect_err("start should fail without an intact snapshot")
-        .to_string();
+    let text = start().expect_err("start should fail without an intact snapshot").to_string();
     assert!(text.contains(newest.to_str().unwrap()), "{text}");
 }
 
@@ -180,10 +168,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     for message in [rejected.to_string(), inspected.to_string()] {
         let file = misplaced.to_str().unwrap();
         assert!(message.contains(&format!("{file} belongs to data directory ")));
-        assert!(
-            message.contains("move it out of this directory"),
-            "{message}"
-        );
+        assert!(message.contains("move it out of this directory"), "{message}");
     }
     std::fs::remove_file(&misplaced).expect("file should be removable");
     let replica = start(1).expect("replica should start");
@@ -194,12 +179,8 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
 fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let hosts = Hosts::new();
     let builder = || hosts.initial(1, 1);
-    let start = || {
-        builder()
-            .start(Journal::default)
-            .and_then(await_start)
-            .expect("replica should start")
-    };
+    let start =
+        || builder().start(Journal::default).and_then(await_start).expect("replica should start");
     let replica = start();
     assert_eq!(wait(replica.propose("one".into())), Ok(1));
     assert_eq!(wait(replica.propose("two".into())), Ok(2));
@@ -216,13 +197,8 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let reason = until_some("the replica stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);
     stop([replica]);
-    let corrected = Journal {
-        is_corrected: true,
-        ..Journal::default()
-    };
-    let replica = builder()
-        .start(prepared(corrected))
-        .expect("replica should start");
+    let corrected = Journal { is_corrected: true, ..Journal::default() };
+    let replica = builder().start(prepared(corrected)).expect("replica should start");
     assert_eq!(read_commands(&replica), ["one", "two", "panic"]);
 }
 
@@ -231,30 +207,17 @@ fn invalid_settings_are_rejected_before_creating_directory() {
     let dir = TempDir::new().unwrap();
     let data_dir = dir.path().join("1");
     let with_members = |members: &[(u64, &str)]| {
-        let members: Vec<(u64, String)> = members
-            .iter()
-            .map(|member| (member.0, member.1.into()))
-            .collect();
+        let members: Vec<(u64, String)> =
+            members.iter().map(|member| (member.0, member.1.into())).collect();
         test_builder(1).members(members).data_dir(&data_dir)
     };
     let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
-    let short_election = Timing {
-        heartbeat: Duration::from_millis(50),
-        election: Duration::from_millis(60),
-    };
+    let short_election =
+        Timing { heartbeat: Duration::from_millis(50), election: Duration::from_millis(60) };
     for (builder, text) in [
-        (
-            with_members(&two[1..]),
-            "replica 1 is not among the members",
-        ),
-        (
-            with_members(&[two[0], two[0]]),
-            "member id 1 is zero or appears twice",
-        ),
-        (
-            with_members(&[two[0], (0, "127.0.0.1:7002")]),
-            "member id 0",
-        ),
+        (with_members(&two[1..]), "replica 1 is not among the members"),
+        (with_members(&[two[0], two[0]]), "member id 1 is zero or appears twice"),
+        (with_members(&[two[0], (0, "127.0.0.1:7002")]), "member id 0"),
         (
             with_members(&[two[0], (2, "http://two")]),
             "member 2 has an invalid address \"http://two\"",
@@ -268,9 +231,8 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             "member 2 has an invalid address \"0.0.0.0:7002\"",
         ),
         (
-            with_members(&two).config(test_config(|config| {
-                config.witnesses = [1, 2].map(Into::into).into()
-            })),
+            with_members(&two)
+                .config(test_config(|config| config.witnesses = [1, 2].map(Into::into).into())),
             "all members are witnesses",
         ),
         (
@@ -281,16 +243,10 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             with_members(&two).config(test_config(|config| config.witnesses = vec![3.into()])),
             "replica 3 is not among the members",
         ),
-        (
-            with_members(&two).timing(short_election),
-            "heartbeat 50ms with election timeout 60ms",
-        ),
+        (with_members(&two).timing(short_election), "heartbeat 50ms with election timeout 60ms"),
     ] {
-        let error = builder
-            .start(Journal::default)
-            .and_then(await_start)
-            .expect_err(text)
-            .to_string();
+        let error =
+            builder.start(Journal::default).and_then(await_start).expect_err(text).to_string();
         assert!(error.contains(text), "{error}");
     }
     assert!(!data_dir.exists());
@@ -300,18 +256,12 @@ fn invalid_settings_are_rejected_before_creating_directory() {
 fn directory_or_port_in_use_is_reported() {
     let hosts = Hosts::tcp();
     let first = hosts.start(hosts.initial(1, 1));
-    let again = hosts
-        .initial(1, 1)
-        .listen("127.0.0.1:0")
-        .start(Journal::default)
-        .and_then(await_start);
+    let again =
+        hosts.initial(1, 1).listen("127.0.0.1:0").start(Journal::default).and_then(await_start);
     let error = again.expect_err("directory should be locked").to_string();
     assert!(error.contains("in use by another"), "{error}");
-    let again = hosts
-        .initial(1, 1)
-        .data_dir(hosts.data(2))
-        .start(Journal::default)
-        .and_then(await_start);
+    let again =
+        hosts.initial(1, 1).data_dir(hosts.data(2)).start(Journal::default).and_then(await_start);
     let error = again.expect_err("port should be in use");
     assert!(
         matches!(&error, StartError::Io { context, .. } if context.contains("transport")),
@@ -319,25 +269,15 @@ fn directory_or_port_in_use_is_reported() {
     );
     assert!(error.to_string().contains("in use"), "{error}");
     stop([first]);
-    assert_eq!(
-        wait(hosts.start(hosts.initial(1, 1)).propose("free".into())),
-        Ok(1)
-    );
+    assert_eq!(wait(hosts.start(hosts.initial(1, 1)).propose("free".into())), Ok(1));
 }
 
 #[test]
 fn cluster_survives_leader_failure() {
     let hosts = Hosts::new();
-    let mut cluster: Vec<_> = (1..=3)
-        .map(|id| Some(hosts.start(hosts.initial(id, 3))))
-        .collect();
+    let mut cluster: Vec<_> = (1..=3).map(|id| Some(hosts.start(hosts.initial(id, 3)))).collect();
     assert_eq!(
-        wait(
-            cluster[0]
-                .as_ref()
-                .expect("replica should be running")
-                .propose("a".into())
-        ),
+        wait(cluster[0].as_ref().expect("replica should be running").propose("a".into())),
         Ok(1)
     );
     cluster.iter().flatten().for_each(await_joined);
@@ -348,11 +288,7 @@ fn cluster_survives_leader_failure() {
         })
     });
     stop(cluster[leader].take());
-    let other = cluster
-        .iter()
-        .flatten()
-        .next()
-        .expect("replica should be running");
+    let other = cluster.iter().flatten().next().expect("replica should be running");
     // A proposal that is forwarded to a failed leader has an unknown outcome, so wait for the next
     // leader.
     until_some("another leader", || {

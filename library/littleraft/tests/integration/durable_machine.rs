@@ -58,10 +58,7 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
     let counts = wait(third.read(|counter| (counter.count, counter.applied_here)));
     let (count, applied) = counts.expect("read should succeed");
     assert_eq!(count, total);
-    assert!(
-        applied < total,
-        "the replica should have caught up from a snapshot"
-    );
+    assert!(applied < total, "the replica should have caught up from a snapshot");
     // The received snapshot is deleted once the state machine reports its durable position.
     for _ in 0..100 {
         total += 1;
@@ -106,10 +103,7 @@ fn durable_state_machine_restarts_after_compaction() {
     stop([replica]);
 
     let log = offline_log(RealDisk, &data_dir);
-    assert!(
-        log.restored().base.position.index > 1,
-        "the log was not compacted"
-    );
+    assert!(log.restored().base.position.index > 1, "the log was not compacted");
     assert_eq!(log.snapshots().list().expect("listing should succeed"), []);
 }
 
@@ -159,16 +153,8 @@ fn state_ahead_of_its_own_log_is_corruption() {
     copy_dir(&log, &old_log);
     add_one(2);
 
-    let error = start(&old_log)
-        .map(drop)
-        .expect_err("the log should be too short");
-    assert!(
-        matches!(error, StartError::Storage(StorageError::Corrupt(_))),
-        "{error}"
-    );
+    let error = start(&old_log).map(drop).expect_err("the log should be too short");
+    assert!(matches!(error, StartError::Storage(StorageError::Corrupt(_))), "{error}");
     let without_log = start(&dir.path().join("new"));
-    assert!(
-        matches!(without_log, Err(StartError::StateWithoutLog)),
-        "{without_log:?}"
-    );
+    assert!(matches!(without_log, Err(StartError::StateWithoutLog)), "{without_log:?}");
 }

@@ -37,10 +37,7 @@ impl<T: Value> StateMachine for Cell<T> {
 /// Returns `value` after a round trip as a command, as a response and as a state. `blank` is the
 /// state into which the snapshot is restored.
 fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
-    let encodings = [
-        Cell::<T>::COMMAND_ENCODING,
-        Cell::<T>::RESPONSE_ENCODING.unwrap(),
-    ];
+    let encodings = [Cell::<T>::COMMAND_ENCODING, Cell::<T>::RESPONSE_ENCODING.unwrap()];
     let [command, response] =
         encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
     let state = || {
@@ -60,10 +57,7 @@ fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
     let property = arbtest::arbtest(|input| {
         for bytes in input.bytes(input.len())?.chunks(VALUE_BYTES) {
             // Skip byte sequences that are not a valid value, such as zero for `NonZeroU32`.
-            Unstructured::new(bytes)
-                .arbitrary()
-                .into_iter()
-                .for_each(test);
+            Unstructured::new(bytes).arbitrary().into_iter().for_each(test);
         }
         Ok(())
     });
@@ -100,13 +94,7 @@ enum Standard {
     Text(char, String, PathBuf),
     Network(IpAddr, #[arbitrary(with = address)] SocketAddr),
     Time(Duration, #[arbitrary(with = time)] SystemTime),
-    Sequences(
-        Vec<u8>,
-        [u16; 3],
-        VecDeque<i8>,
-        BTreeSet<u8>,
-        HashSet<String>,
-    ),
+    Sequences(Vec<u8>, [u16; 3], VecDeque<i8>, BTreeSet<u8>, HashSet<String>),
     Maps(BTreeMap<(u8, bool), String>, HashMap<u64, Option<u8>>),
     Wrappers {
         option: Option<Box<str>>,
@@ -177,10 +165,7 @@ enum Supported {
 fn common_types_and_attributes_round_trip() {
     for_all(|value: Supported| {
         for result in round_trips(&value, Supported::Wide(0, 0)) {
-            assert_eq!(
-                result.map_err(|error| error.to_string()).as_ref(),
-                Ok(&value)
-            );
+            assert_eq!(result.map_err(|error| error.to_string()).as_ref(), Ok(&value));
         }
     });
 }
@@ -208,10 +193,7 @@ enum Buffered {
 #[test]
 fn values_are_never_altered() {
     for_all(|value: Ambiguous| {
-        for decoded in round_trips(&value, Ambiguous::Nested(None))
-            .into_iter()
-            .flatten()
-        {
+        for decoded in round_trips(&value, Ambiguous::Nested(None)).into_iter().flatten() {
             assert_eq!(decoded, value);
         }
     });
@@ -219,18 +201,10 @@ fn values_are_never_altered() {
 
 #[test]
 fn only_ambiguous_options_are_rejected() {
-    assert!(
-        round_trips(&Some(None::<u8>), None)
-            .iter()
-            .all(Result::is_err)
-    );
+    assert!(round_trips(&Some(None::<u8>), None).iter().all(Result::is_err));
     assert!(round_trips(&Some(()), None).iter().all(Result::is_err));
     assert!(round_trips(&Some(Some(1)), None).iter().all(Result::is_ok));
-    assert!(
-        round_trips(&Some(vec![None::<u8>]), None)
-            .iter()
-            .all(Result::is_ok)
-    );
+    assert!(round_trips(&Some(vec![None::<u8>]), None).iter().all(Result::is_ok));
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -88,9 +88,7 @@ fn panicking_observer_does_not_stop_replica() {
         });
         hosts.start(builder)
     });
-    until_some("a command is applied", || {
-        wait(replicas[0].propose("a".into())).ok()
-    });
+    until_some("a command is applied", || wait(replicas[0].propose("a".into())).ok());
     stop(replicas);
 }
 
@@ -124,10 +122,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         test_builder(id)
             .disk(MemoryDisk::new())
             .observer(events.listener(id))
-            .timing(Timing {
-                election: Duration::from_secs(100),
-                ..timing()
-            })
+            .timing(Timing { election: Duration::from_secs(100), ..timing() })
     };
     let leader = builder(1)
         .members([hosts[0].clone()])
@@ -135,9 +130,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .and_then(await_start)
         .unwrap();
     wait(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
-    events.await_from(1, "the failed dial", |event| {
-        matches!(event, Event::Disconnected(..))
-    });
+    events.await_from(1, "the failed dial", |event| matches!(event, Event::Disconnected(..)));
     let learner = builder(2)
         .address(&hosts[1].1)
         .join([&hosts[0].1])
@@ -145,9 +138,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .and_then(await_start)
         .unwrap();
     wait(learner.read(|_| ())).unwrap();
-    events.await_from(1, "the connection", |event| {
-        matches!(event, Event::Reconnected(_))
-    });
+    events.await_from(1, "the connection", |event| matches!(event, Event::Reconnected(_)));
 
     stop([leader]);
     events.await_from(2, "an early election", |event| match event {
@@ -155,11 +146,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         _ => false,
     });
     until_some("the error in the status", || {
-        learner
-            .status()
-            .disconnected
-            .into_values()
-            .find(|error| error.contains("refused"))
+        learner.status().disconnected.into_values().find(|error| error.contains("refused"))
     });
 }
 
@@ -173,27 +160,14 @@ fn stopping_leader_notifies_its_followers() {
         test_builder(id)
             .disk(MemoryDisk::new())
             .observer(events.listener(id))
-            .timing(Timing {
-                election,
-                ..timing()
-            })
+            .timing(Timing { election, ..timing() })
     };
-    let leader = builder(1)
-        .members([(1, "one")])
-        .start(Journal::default)
-        .unwrap();
+    let leader = builder(1).members([(1, "one")]).start(Journal::default).unwrap();
     wait(leader.change_members(MemberChange::new().add_learner(2, "two"))).unwrap();
-    let learner = builder(2)
-        .address("two")
-        .join(["one"])
-        .start(Journal::default)
-        .unwrap();
+    let learner = builder(2).address("two").join(["one"]).start(Journal::default).unwrap();
     wait(learner.read(|_| ())).unwrap();
     stop([leader]);
     events.await_from(2, "an early election", |event| {
-        matches!(
-            event,
-            Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(_)))
-        )
+        matches!(event, Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(_))))
     });
 }

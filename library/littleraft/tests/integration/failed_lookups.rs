@@ -35,11 +35,7 @@ fn failed_lookup_prevents_the_start() {
 #[test]
 fn failed_lookup_prevents_a_restore() {
     let disk = FaultyDisk::in_memory();
-    let env = RecoveryEnv {
-        disk: Arc::new(failing_at(&disk, DIR)),
-        wall: 0,
-        random: 1,
-    };
+    let env = RecoveryEnv { disk: Arc::new(failing_at(&disk, DIR)), wall: 0, random: 1 };
     let restoration = Restoration::new(1, [(1, "1")], "backup");
     let error = restore_cluster_in(&env, Path::new(DIR), &restoration).unwrap_err();
     assert!(error.to_string().contains("cannot access"), "{error}");

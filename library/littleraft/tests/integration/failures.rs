@@ -23,22 +23,13 @@ fn panicking_command_stops_replica_and_fails_requests() {
         (status.applied == status.last_index).then_some(status)
     });
     let pending = cluster.at(1).propose("panic".into());
-    assert_eq!(
-        wait(pending),
-        Err(ProposeError::Unknown(UnknownCause::Stopped))
-    );
+    assert_eq!(wait(pending), Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until_some("the replica stops", || cluster.at(1).status().stopped);
     let index = status.applied + 1;
     let text = "injected panic".into();
     assert_eq!(reason, StopReason::Command { index, text });
-    assert_eq!(
-        wait(cluster.at(1).propose("late".into())),
-        Err(Unavailable::Stopped.into())
-    );
-    assert_eq!(
-        wait(cluster.at(1).read(|_| ())),
-        Err(Unavailable::Stopped.into())
-    );
+    assert_eq!(wait(cluster.at(1).propose("late".into())), Err(Unavailable::Stopped.into()));
+    assert_eq!(wait(cluster.at(1).read(|_| ())), Err(Unavailable::Stopped.into()));
     assert_eq!(
         wait(cluster.at(1).read_stale(|_| ())).map(|stale| stale.value),
         Err(Unavailable::Stopped.into())
@@ -77,16 +68,11 @@ fn replica_can_be_stopped_from_inside_read() {
 fn oversized_command_is_rejected() {
     let cluster = Journals::new(1);
     let huge = wait(cluster.at(1).propose(vec![0; 17 << 20].into()));
-    let Err(ProposeError::TooLarge { max_bytes, .. }) = huge else {
-        panic!("{huge:?}")
-    };
+    let Err(ProposeError::TooLarge { max_bytes, .. }) = huge else { panic!("{huge:?}") };
     let bytes = max_bytes + 1;
     let rejected = wait(cluster.at(1).propose(vec![0; bytes].into()));
     assert_eq!(rejected, Err(ProposeError::TooLarge { bytes, max_bytes }));
-    assert_eq!(
-        wait(cluster.at(1).propose(vec![b'x'; max_bytes].into())),
-        Ok(1)
-    );
+    assert_eq!(wait(cluster.at(1).propose(vec![b'x'; max_bytes].into())), Ok(1));
 }
 
 #[test]
@@ -108,22 +94,14 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
     let leader = cluster.leader();
     cluster.hub.isolate(leader);
     let appended = cluster.at(leader).propose("in the log".into());
-    until("the leader steps down", || {
-        cluster.at(leader).status().leader.is_none()
-    });
+    until("the leader steps down", || cluster.at(leader).status().leader.is_none());
     let queued = cluster.at(leader).propose("parked".into());
     let read = cluster.at(leader).read(|_| ());
     assert_eq!(wait(cluster.at(leader).stop()), Ok(()));
-    assert_eq!(
-        wait(appended),
-        Err(ProposeError::Unknown(UnknownCause::Stopped))
-    );
+    assert_eq!(wait(appended), Err(ProposeError::Unknown(UnknownCause::Stopped)));
     assert_eq!(wait(queued), Err(Unavailable::Stopped.into()));
     assert_eq!(wait(read), Err(Unavailable::Stopped.into()));
-    assert_eq!(
-        cluster.at(leader).status().stopped,
-        Some(StopReason::Requested)
-    );
+    assert_eq!(cluster.at(leader).status().stopped, Some(StopReason::Requested));
 }
 
 /// A follower stores an entry, but its acknowledgment never reaches the old leader. When a new
@@ -134,10 +112,7 @@ fn entry_committed_by_new_leader_gets_response() {
     let old = cluster.leader();
     // Use a long election timeout, so that the leader does not step down before a follower has
     // received the next entry.
-    let long_election = Timing {
-        election: Duration::from_secs(2),
-        ..timing()
-    };
+    let long_election = Timing { election: Duration::from_secs(2), ..timing() };
     wait(cluster.at(old).set_timing(long_election)).expect("timing should be valid");
     let old = cluster.leader();
     // After this proposal, the leader has a match index for at least one follower.
@@ -171,8 +146,7 @@ fn full_disk_rejects_proposals_and_recovers() {
     let replica = cluster.at(1);
     assert_eq!(wait(replica.propose("1".into())), Ok(1));
     until_some("the second segment is preallocated", || {
-        disk.device(Path::new("little-raft-1/0000000000000002.wal"))
-            .unwrap()
+        disk.device(Path::new("little-raft-1/0000000000000002.wal")).unwrap()
     });
     disk.fill();
     let mut count = wait(replica.propose(vec![0; 1 << 20].into()))
@@ -184,14 +158,9 @@ fn full_disk_rejects_proposals_and_recovers() {
         result.err()
     });
     assert_eq!(error, Unavailable::DiskFull.into());
-    assert_eq!(
-        wait(replica.read(|journal| journal.commands.len())),
-        Ok(count)
-    );
+    assert_eq!(wait(replica.read(|journal| journal.commands.len())), Ok(count));
     disk.free_space();
-    until_some("proposals succeed again", || {
-        wait(cluster.at(1).propose("4".into())).ok()
-    });
+    until_some("proposals succeed again", || wait(cluster.at(1).propose("4".into())).ok());
 }
 
 #[test]

@@ -52,11 +52,7 @@ fn file_in_the_place_of_the_member_file_is_rejected() {
 #[test]
 fn state_directory_that_cannot_be_moved_is_rejected() {
     let hosts = Hosts::new();
-    let nested = [
-        hosts.volume(1),
-        hosts.data(1),
-        hosts.data(1).join("snapshots"),
-    ];
+    let nested = [hosts.volume(1), hosts.data(1), hosts.data(1).join("snapshots")];
     let mount_point = cfg!(target_os = "linux").then(|| "/proc".into());
     for dir in nested.into_iter().chain(mount_point) {
         let started = hosts.try_start_store(hosts.initial(1, 1).state_dir(dir), Mode::Buffered);

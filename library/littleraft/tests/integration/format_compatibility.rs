@@ -96,14 +96,10 @@ fn write_directory_fixture() {
             replica = start();
         }
     }
-    let learners = MemberChange::new()
-        .add_learner(2, "two:7002")
-        .add_learner(3, "three:7003");
+    let learners = MemberChange::new().add_learner(2, "two:7002").add_learner(3, "three:7003");
     wait(replica.change_members(learners.set_priority(1, 3))).unwrap();
-    let timing = Timing {
-        heartbeat: Duration::from_millis(30),
-        election: Duration::from_millis(300),
-    };
+    let timing =
+        Timing { heartbeat: Duration::from_millis(30), election: Duration::from_millis(300) };
     wait(replica.set_timing(timing)).unwrap();
     until("a digest", || replica.status().last_matching_digest > 60);
     stop([replica]);
@@ -121,9 +117,7 @@ fn data_directory_fixture_is_readable() {
     let dir = parent.path().join("data");
     write_files(&fs::read_to_string(DIRECTORY).unwrap(), &dir);
     let session = fs::read_to_string(dir.join("session")).unwrap();
-    let replica = builder(&dir)
-        .start(Journal::default)
-        .expect("replica should start");
+    let replica = builder(&dir).start(Journal::default).expect("replica should start");
 
     let commands = wait(replica.read(|journal| journal.0.clone()));
     let expected: Vec<String> = (1..=60).map(|number| format!("command {number}")).collect();
@@ -132,14 +126,7 @@ fn data_directory_fixture_is_readable() {
     let status = replica.status();
     let members = status.members.iter();
     let members: Vec<_> = members
-        .map(|member| {
-            (
-                member.id,
-                member.address.as_str(),
-                member.role,
-                member.priority,
-            )
-        })
+        .map(|member| (member.id, member.address.as_str(), member.role, member.priority))
         .collect();
     let expected = [
         (ReplicaId(1), "one:7001", Some(Role::Voter), 3),
@@ -170,15 +157,8 @@ fn data_directory_fixture_is_readable() {
 fn write_message_fixture() {
     let describe = |message: Message| {
         let body = format!("{:?}", message.body);
-        let name: String = body
-            .chars()
-            .take_while(|char| char.is_alphabetic())
-            .collect();
-        let bytes: String = message
-            .to_bytes()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let name: String = body.chars().take_while(|char| char.is_alphabetic()).collect();
+        let bytes: String = message.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
         format!("{name}\n{}\n{bytes}\n", values_of(&message))
     };
     let messages: Vec<_> = crate::message_examples::messages().map(describe).collect();
@@ -233,9 +213,7 @@ fn values_of(message: &Message) -> String {
 /// zeros is represented by its length.
 fn write_files(text: &str, dir: &Path) {
     for file in text.split("file ").skip(1) {
-        let (name, lines) = file
-            .split_once('\n')
-            .expect("name should be on its own line");
+        let (name, lines) = file.split_once('\n').expect("name should be on its own line");
         let mut bytes = Vec::new();
         for line in lines.lines() {
             match line.strip_prefix("zeros ") {
@@ -280,7 +258,5 @@ fn describe_files(dir: &Path, subdirectory: &Path) -> String {
 fn from_hex(digits: &str) -> Vec<u8> {
     let pairs = digits.as_bytes().chunks(2);
     let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-    bytes
-        .collect::<Option<_>>()
-        .expect("fixture should be valid hex")
+    bytes.collect::<Option<_>>().expect("fixture should be valid hex")
 }

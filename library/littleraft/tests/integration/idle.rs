@@ -34,10 +34,7 @@ fn request_on_an_idle_replica_times_out_with_a_reason() {
     assert_eq!(wait(replica.read(|_| ())), Err(idle().into()));
     let change = MemberChange::new().remove(2).timeout(SHORT_TIMEOUT);
     assert_eq!(wait(replica.change_members(change)), Err(idle().into()));
-    assert_eq!(
-        wait(replica.transfer_leadership(None)),
-        Err(Unavailable::NoLeader.into())
-    );
+    assert_eq!(wait(replica.transfer_leadership(None)), Err(Unavailable::NoLeader.into()));
     assert_eq!(replica.status().joining, Some(JoinError::Idle));
     assert_eq!(wait(replica.stop()), Ok(()));
 }
@@ -134,9 +131,7 @@ fn stop_during_a_bootstrap_needs_no_second_initialize() {
         Body::JoinReply(reply) => !matches!(reply.outcome, JoinOutcome::Accepted(_)),
         _ => true,
     };
-    let founder = hosts
-        .idle(1)
-        .cluster(Filter::new(hosts.hub().transport(1), accepts_nobody));
+    let founder = hosts.idle(1).cluster(Filter::new(hosts.hub().transport(1), accepts_nobody));
     let replicas = [founder, hosts.idle(2), hosts.idle(3)].map(|builder| hosts.start(builder));
     wait(replicas[0].initialize(hosts.members(3))).unwrap();
     assert_eq!(replicas[1].status().cluster_id, 0);
@@ -169,10 +164,7 @@ fn rejected_invitation_is_explained_on_both_sides() {
 
     let reason = "the cluster has a different token";
     hosts.await_report(1, &format!("cannot admit replica 2 at host-2: {reason}"));
-    hosts.await_report(
-        2,
-        &format!("replica 1 has not admitted this replica: {reason}"),
-    );
+    hosts.await_report(2, &format!("replica 1 has not admitted this replica: {reason}"));
     await_rejection(&second, &JoinRejection::Token);
     let options = ProposeOptions::new().timeout(SHORT_TIMEOUT);
     let error = wait(second.propose_with("a".into(), options)).unwrap_err();
@@ -197,10 +189,7 @@ fn idle_replica_is_added_with_metadata_and_another_spelling_of_its_address() {
 
     let change = MemberChange::new().set_metadata(2, "x".repeat(5_000));
     let error = wait(first.change_members(change)).unwrap_err();
-    assert!(
-        matches!(&error, MembersError::Invalid(text) if text.contains("too large")),
-        "{error}"
-    );
+    assert!(matches!(&error, MembersError::Invalid(text) if text.contains("too large")), "{error}");
 }
 
 /// The cluster's log starts after an import, so each added replica receives a snapshot.

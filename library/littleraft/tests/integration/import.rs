@@ -26,10 +26,7 @@ fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
 #[track_caller]
 fn assert_existing_state(hosts: &Hosts, builder: Builder<Store>, mode: Mode) {
     let started = hosts.try_start_store(builder, mode);
-    assert!(
-        matches!(started, Err(StartError::ExistingState)),
-        "{started:?}"
-    );
+    assert!(matches!(started, Err(StartError::ExistingState)), "{started:?}");
 }
 
 #[test]
@@ -69,10 +66,7 @@ fn founder_imports_for_all_initial_members() {
 fn state_in_memory_is_imported_once() {
     let hosts = Hosts::new();
     let start = |id, command: &'static str| {
-        let filled = move || Journal {
-            commands: vec![command.into()],
-            ..Journal::default()
-        };
+        let filled = move || Journal { commands: vec![command.into()], ..Journal::default() };
         hosts.track(hosts.initial(id, 2).import().start(filled).unwrap())
     };
     let replicas = [start(1, "old"), start(2, "ignored")];
@@ -105,9 +99,7 @@ fn import_after_a_trial_start_is_rejected_instead_of_ignored() {
     assert_existing_state(&hosts, hosts.initial(1, 1).import(), mode);
 
     hosts.delete_log(1);
-    let first = hosts
-        .try_start_store(hosts.initial(1, 1).import(), mode)
-        .unwrap();
+    let first = hosts.try_start_store(hosts.initial(1, 1).import(), mode).unwrap();
     assert_eq!(total(&first), 100);
 }
 
@@ -167,10 +159,7 @@ fn copy_of_a_state_does_not_take_the_place_of_a_member() {
     let before = second.status().members;
     for (token, reason) in [
         ("staging", JoinRejection::Token),
-        (
-            "production",
-            JoinRejection::OtherAddress(hosts.address(1).into()),
-        ),
+        ("production", JoinRejection::OtherAddress(hosts.address(1).into())),
     ] {
         let copy = hosts.builder_on(4, 1).members(hosts.members(3)).import();
         let copy = hosts.start_store(with_token(copy, token));
@@ -225,9 +214,7 @@ fn sole_member_without_its_log_needs_an_import() {
     assert_eq!(wait(first.propose(1)), Ok(1));
     stop([first]);
     hosts.delete_log(1);
-    let error = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
-        .unwrap_err();
+    let error = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap_err();
     assert!(matches!(error, StartError::StateWithoutLog), "{error}");
 
     let first = hosts.start_store(hosts.initial(1, 1).import());
@@ -252,9 +239,7 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     // The witness still has the old cluster, so the member file blocks the import.
     let start_first = || hosts.start_store(hosts.initial(1, 1).import());
     let first = start_first();
-    await_status(&first, |status| {
-        matches!(status.joining, Some(JoinError::FormerMembers(..)))
-    });
+    await_status(&first, |status| matches!(status.joining, Some(JoinError::FormerMembers(..))));
     stop([first]);
     fs::remove_file(hosts.member_file(1)).unwrap();
     let first = start_first();

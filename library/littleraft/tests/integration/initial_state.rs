@@ -16,10 +16,7 @@ use crate::common::{Journal, await_joined, short_timing, stop, test_config, timi
 
 fn factory(first: &str) -> impl FnMut() -> Journal + Send + use<> {
     let commands = vec![first.to_owned()];
-    move || Journal {
-        commands: commands.clone(),
-        ..Journal::default()
-    }
+    move || Journal { commands: commands.clone(), ..Journal::default() }
 }
 
 fn start(hosts: &Hosts, builder: Builder<Journal>, first: &str) -> Replica<Journal> {
@@ -78,14 +75,8 @@ fn witness_is_never_the_first_leader() {
     let hosts = Hosts::new();
     let config = test_config(|config| config.witnesses = vec![3.into()]);
     // The witness times out long before the others.
-    let slow = Timing {
-        election: Duration::from_secs(2),
-        ..timing()
-    };
-    let witness = hosts
-        .initial(3, 3)
-        .config(config.clone())
-        .timing(short_timing());
+    let slow = Timing { election: Duration::from_secs(2), ..timing() };
+    let witness = hosts.initial(3, 3).config(config.clone()).timing(short_timing());
     let _witness = hosts.start_witness(witness);
     let full = [1, 2].map(|id| {
         let builder = hosts.initial(id, 3).config(config.clone()).timing(slow);

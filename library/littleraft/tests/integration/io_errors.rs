@@ -102,18 +102,13 @@ struct Host {
 
 impl Host {
     fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
-        let machine = Faulty {
-            counter: Counter::open(&self.disk),
-            fault: self.fault.clone(),
-        };
+        let machine = Faulty { counter: Counter::open(&self.disk), fault: self.fault.clone() };
         let builder = builder.timing(timing()).disk(self.log.clone());
         builder.start_any(prepared(machine)).unwrap()
     }
 
     fn start_sole_member(&self, dir: &TempDir) -> Replica<Faulty> {
-        let builder = test_builder(1)
-            .members([(1, "")])
-            .data_dir(dir.path().join("data"));
+        let builder = test_builder(1).members([(1, "")]).data_dir(dir.path().join("data"));
         let replica = self.start(builder);
         wait(replica.read(|_| ())).unwrap();
         replica
@@ -149,10 +144,7 @@ fn failed_command_is_retried_without_repeating_others() {
     host.fault.set(Operation::Apply, ErrorKind::Other);
     let commands = ["first", "write"].map(|command| replica.propose(command.into()));
     assert_eq!(await_pause(&replica).kind, ErrorKind::Other);
-    assert_eq!(
-        wait(replica.propose("more".into())),
-        Err(Unavailable::ApplyPaused.into())
-    );
+    assert_eq!(wait(replica.propose("more".into())), Err(Unavailable::ApplyPaused.into()));
 
     host.fault.clear();
     assert_eq!(commands.map(wait), [Ok(1), Ok(2)]);
@@ -218,10 +210,9 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
 #[test]
 fn corruption_and_failed_sync_stop_the_replica() {
     let _time = VirtualTime::start();
-    for (operation, kind) in [
-        (Operation::Apply, ErrorKind::InvalidData),
-        (Operation::Commit, ErrorKind::Other),
-    ] {
+    for (operation, kind) in
+        [(Operation::Apply, ErrorKind::InvalidData), (Operation::Commit, ErrorKind::Other)]
+    {
         let host = Host::default();
         let dir = TempDir::new().unwrap();
         let replica = host.start_sole_member(&dir);
@@ -247,9 +238,7 @@ fn paused_leader_transfers_leadership() {
     hosts[old].fault.set(Operation::Apply, ErrorKind::Other);
     assert_eq!(wait(other.propose("write".into())), Ok(1));
     await_pause(&replicas[old]);
-    until_some("a new leader", || {
-        other.status().leader.filter(|id| *id != leader)
-    });
+    until_some("a new leader", || other.status().leader.filter(|id| *id != leader));
     assert_eq!(wait(other.propose("write".into())), Ok(2));
 
     hosts[old].fault.clear();
@@ -267,15 +256,10 @@ fn snapshot_is_restored_once_there_is_space() {
     stop([third]);
     let total = until_some("compacted logs", || {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
-        let total = commands
-            .into_iter()
-            .map(|pending| wait(pending).unwrap())
-            .max();
+        let total = commands.into_iter().map(|pending| wait(pending).unwrap()).max();
         total.filter(|_| is_compacted(&first, 1) && is_compacted(&second, 1))
     });
-    hosts[2]
-        .fault
-        .set(Operation::Restore, ErrorKind::StorageFull);
+    hosts[2].fault.set(Operation::Restore, ErrorKind::StorageFull);
     let third = start(3);
     await_pause(&third);
     hosts[2].fault.clear();

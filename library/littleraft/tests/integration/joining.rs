@@ -52,10 +52,7 @@ fn previously_added_member_can_join() {
     assert!(commands(&joiner).is_empty());
     // One more change has recorded its data directory, and it remains a learner.
     let status = joiner.status();
-    assert_eq!(
-        (status.members_version, status.is_voter),
-        (version + 1, false)
-    );
+    assert_eq!((status.members_version, status.is_voter), (version + 1, false));
     assert!(status.members[1].directory_id.is_some());
 }
 
@@ -127,9 +124,7 @@ fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
         assert_eq!(reason, JoinRejection::Token);
     }
     assert_eq!(first.status().members.len(), 3);
-    hosts
-        .try_start(with_token(hosts.joining(4, 3), "production"))
-        .unwrap();
+    hosts.try_start(with_token(hosts.joining(4, 3), "production")).unwrap();
 }
 
 #[test]
@@ -142,10 +137,7 @@ fn stop_interrupts_a_join_and_rejects_queued_requests() {
     assert_eq!(wait(proposed), Err(Unavailable::Stopped.into()));
     assert_eq!(wait(read), Err(Unavailable::Stopped.into()));
     let started = wait(second.started());
-    assert!(
-        matches!(started, Err(StartError::Stopped(_))),
-        "{started:?}"
-    );
+    assert!(matches!(started, Err(StartError::Stopped(_))), "{started:?}");
 }
 
 #[test]

@@ -20,21 +20,11 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     cluster.kill(new);
     cluster.start_with(new, slow, |builder| builder);
     wait(cluster.at(old).propose("stuck".into())).expect("proposal should succeed");
-    until("the state machine is blocked", || {
-        is_blocked.load(Ordering::SeqCst)
-    });
+    until("the state machine is blocked", || is_blocked.load(Ordering::SeqCst));
 
     let leadership = cluster.at(new).leadership();
-    let elected = cluster
-        .at(new)
-        .status_when(|status| status.state == State::Leader);
-    let elect = || {
-        _ = wait(
-            cluster
-                .at(cluster.leader())
-                .transfer_leadership(Some(new.into())),
-        )
-    };
+    let elected = cluster.at(new).status_when(|status| status.state == State::Leader);
+    let elect = || _ = wait(cluster.at(cluster.leader()).transfer_leadership(Some(new.into())));
     until("the new leader is elected", || {
         elect();
         elected.is_ready()
@@ -66,17 +56,12 @@ fn deposed_leader_is_notified_and_fenced() {
     cluster.hub.heal();
     let knows_successor = {
         let term = leadership.term();
-        cluster
-            .at(old)
-            .status_when(move |status| status.term > term && status.leader.is_some())
+        cluster.at(old).status_when(move |status| status.term > term && status.leader.is_some())
     };
     wait(knows_successor).expect("replica should be running");
 
     let late = wait(leadership.propose("late".into()));
-    assert!(
-        matches!(late, Err(ProposeError::TermMismatch { .. })),
-        "{late:?}"
-    );
+    assert!(matches!(late, Err(ProposeError::TermMismatch { .. })), "{late:?}");
 }
 
 #[test]

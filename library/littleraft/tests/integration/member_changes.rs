@@ -19,9 +19,7 @@ fn voters(membership: &Membership) -> Vec<u64> {
 fn joining(id: u64) -> Replica<Journal> {
     let builder = test_builder(id).idle(id);
     let builder = builder.disk(MemoryDisk::new()).timing(timing());
-    builder
-        .start(Journal::default)
-        .expect("replica should start")
+    builder.start(Journal::default).expect("replica should start")
 }
 
 /// Returns all memberships in the log of a stopped replica, in order.
@@ -44,9 +42,7 @@ fn replacement_swaps_voters_in_one_step() {
         wait(cluster.at(leader).change_members(change)).expect("replacement should succeed");
     let expected = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
     assert_eq!(voters(&members), expected);
-    let reason = until_some("the replaced replica stops", || {
-        cluster.at(old).status().stopped
-    });
+    let reason = until_some("the replaced replica stops", || cluster.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
     let membership = cluster.at(old).status().membership();
     assert_eq!(membership.member(old.into()), None);
@@ -56,10 +52,7 @@ fn replacement_swaps_voters_in_one_step() {
     assert!(history.iter().any(Membership::is_joint));
     for members in history {
         let count = voters(&members).len();
-        assert!(
-            members.is_joint() || count == 3,
-            "an intermediate membership had {count} voters"
-        );
+        assert!(members.is_joint() || count == 3, "an intermediate membership had {count} voters");
     }
 }
 
@@ -116,9 +109,7 @@ fn follower_can_remove_itself() {
     let membership = reduce_voters(cluster.at(follower), removal);
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     assert_eq!(voters(&membership), others);
-    let reason = until_some("the removed replica stops", || {
-        cluster.at(follower).status().stopped
-    });
+    let reason = until_some("the removed replica stops", || cluster.at(follower).status().stopped);
     assert_eq!(reason, StopReason::Removed);
     // A replica may acknowledge the change before it publishes its status.
     until("the status lists only the remaining members", || {
@@ -139,34 +130,16 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
     let empty = invalid("the membership change is empty; specify at least one change");
     let zero_id =
         invalid("0 is not a valid replica id; use a positive id that has never been used");
-    let bad_address = |address| {
-        invalid(&format!(
-            "the address {address:?} is invalid; expected host:port"
-        ))
-    };
+    let bad_address =
+        |address| invalid(&format!("the address {address:?} is invalid; expected host:port"));
     let rejected = [
         (MemberChange::new(), empty),
-        (
-            MemberChange::new().add_learner(0, "localhost:7001"),
-            zero_id.clone(),
-        ),
+        (MemberChange::new().add_learner(0, "localhost:7001"), zero_id.clone()),
         (MemberChange::new().replace(1, 0, "localhost:7001"), zero_id),
-        (
-            MemberChange::new().add(2, "localhost"),
-            bad_address("localhost"),
-        ),
-        (
-            MemberChange::new().add(2, "localhost:0"),
-            bad_address("localhost:0"),
-        ),
-        (
-            MemberChange::new().set_address(1, ":7001"),
-            bad_address(":7001"),
-        ),
-        (
-            MemberChange::new().set_address(1, "http://a:1"),
-            bad_address("http://a:1"),
-        ),
+        (MemberChange::new().add(2, "localhost"), bad_address("localhost")),
+        (MemberChange::new().add(2, "localhost:0"), bad_address("localhost:0")),
+        (MemberChange::new().set_address(1, ":7001"), bad_address(":7001")),
+        (MemberChange::new().set_address(1, "http://a:1"), bad_address("http://a:1")),
     ];
     for (change, error) in rejected {
         assert_eq!(wait(replica.change_members(change)), Err(error));

@@ -13,9 +13,7 @@ fn removed_member_deletes_its_member_file() {
     let [first, _second, _third] = hosts.start_three();
     assert!(hosts.member_file(3).exists());
     remove(&first, 3);
-    until("the member file is deleted", || {
-        !hosts.member_file(3).exists()
-    });
+    until("the member file is deleted", || !hosts.member_file(3).exists());
 }
 
 #[test]

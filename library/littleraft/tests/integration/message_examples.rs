@@ -25,20 +25,11 @@ const HEADER: RequestHeader = RequestHeader {
     timeout_estimate: Duration::from_nanos(14),
     transfer_allowance: Duration::from_nanos(17),
 };
-const TIMING: Timing = Timing {
-    heartbeat: Duration::from_millis(15),
-    election: Duration::from_millis(160),
-};
+const TIMING: Timing =
+    Timing { heartbeat: Duration::from_millis(15), election: Duration::from_millis(160) };
 
 pub fn messages() -> impl Iterator<Item = Message> {
-    let bodies = [
-        elections(),
-        replication(),
-        snapshots(),
-        requests(),
-        rejections(),
-        joining(),
-    ];
+    let bodies = [elections(), replication(), snapshots(), requests(), rejections(), joining()];
     bodies.into_iter().flatten().map(|body| Message {
         cluster: 1,
         from: MemberId::new(2, 3),
@@ -52,10 +43,7 @@ pub fn messages() -> impl Iterator<Item = Message> {
 fn members() -> Vec<Member> {
     let replaced = Member {
         directory_id: Some(21),
-        replacement: Some(Replacement {
-            directory_id: 22,
-            is_promoted: true,
-        }),
+        replacement: Some(Replacement { directory_id: 22, is_promoted: true }),
         priority: 23,
         metadata: "24".into(),
         ..Member::voter(1, "one:7001")
@@ -67,10 +55,7 @@ fn members() -> Vec<Member> {
         replaces: Some(ReplicaId(1)),
         ..Member::voter(2, "two:7002")
     };
-    let witness = Member {
-        directory_id: Some(25),
-        ..Member::witness(3, "three:7003")
-    };
+    let witness = Member { directory_id: Some(25), ..Member::witness(3, "three:7003") };
     vec![replaced, learner, witness]
 }
 
@@ -95,10 +80,7 @@ fn elections() -> Vec<Body> {
         Body::Transfer(None),
         Body::Transfer(Some(ID)),
         Body::Stopped,
-        Body::Removed {
-            committed: POSITION,
-            is_replaced: true,
-        },
+        Body::Removed { committed: POSITION, is_replaced: true },
     ];
     for kind in [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer] {
         let rpc_id = RpcId(41);
@@ -154,10 +136,7 @@ fn replication() -> Vec<Body> {
     };
     let outcomes = [
         AppendOutcome::Matched(Index(57)),
-        AppendOutcome::Rejected {
-            prev_log_index: Index(58),
-            hint: POSITION,
-        },
+        AppendOutcome::Rejected { prev_log_index: Index(58), hint: POSITION },
         AppendOutcome::Heartbeat,
     ];
     let replies = outcomes.map(|outcome| {
@@ -169,25 +148,12 @@ fn replication() -> Vec<Body> {
             outcome,
         })
     });
-    let heartbeat = Heartbeat {
-        header: HEADER,
-        leader_commit: Index(61),
-    };
-    [
-        &[Body::AppendEntries(append), Body::Heartbeat(heartbeat)][..],
-        &replies,
-    ]
-    .concat()
+    let heartbeat = Heartbeat { header: HEADER, leader_commit: Index(61) };
+    [&[Body::AppendEntries(append), Body::Heartbeat(heartbeat)][..], &replies].concat()
 }
 
 fn snapshots() -> Vec<Body> {
-    let contents = [
-        Content::Streamed(71),
-        Content::File {
-            length: 72,
-            checksum: 73,
-        },
-    ];
+    let contents = [Content::Streamed(71), Content::File { length: 72, checksum: 73 }];
     let chunks = contents.map(|content| {
         Body::InstallSnapshot(Box::new(InstallSnapshot {
             rpc_id: 74,
@@ -198,17 +164,10 @@ fn snapshots() -> Vec<Body> {
             done: true,
         }))
     });
-    let outcomes = [
-        SnapshotOutcome::NextOffset(77),
-        SnapshotOutcome::Received,
-        SnapshotOutcome::Rejected,
-    ];
-    let replies = outcomes.map(|outcome| {
-        Body::InstallSnapshotReply(InstallSnapshotReply {
-            rpc_id: 78,
-            outcome,
-        })
-    });
+    let outcomes =
+        [SnapshotOutcome::NextOffset(77), SnapshotOutcome::Received, SnapshotOutcome::Rejected];
+    let replies = outcomes
+        .map(|outcome| Body::InstallSnapshotReply(InstallSnapshotReply { rpc_id: 78, outcome }));
     [&chunks[..], &replies, &[Body::BeginLogAfter(base().into())]].concat()
 }
 
@@ -230,15 +189,9 @@ fn requests() -> Vec<Body> {
         ..Proposal::new(EntryKind::Membership, crc32c::crc32c(&payload), payload)
     };
     vec![
-        Body::Forward(Forward {
-            number: 87,
-            proposal,
-        }),
+        Body::Forward(Forward { number: 87, proposal }),
         Body::ReadIndex(ReadRound(88)),
-        Body::ReadIndexReply {
-            round: ReadRound(89),
-            index: Index(90),
-        },
+        Body::ReadIndexReply { round: ReadRound(89), index: Index(90) },
         Body::Query(91, "92".into()),
         Body::QueryReply(93, Some("94".into())),
         Body::QueryReply(u64::MAX, None),
@@ -273,9 +226,7 @@ fn rejections() -> Vec<Body> {
         Rejection::ApplyPaused,
     ];
     let rejections = others.into_iter().chain(errors.map(Rejection::Change));
-    rejections
-        .map(|rejection| Body::ForwardRejected(105, rejection))
-        .collect()
+    rejections.map(|rejection| Body::ForwardRejected(105, rejection)).collect()
 }
 
 fn joining() -> Vec<Body> {
@@ -318,10 +269,7 @@ fn joining() -> Vec<Body> {
     ];
     let others = [
         JoinOutcome::Accepted(base()),
-        JoinOutcome::NoCluster {
-            settings_hash: Some(116),
-            initial_state: Some(117),
-        },
+        JoinOutcome::NoCluster { settings_hash: Some(116), initial_state: Some(117) },
     ];
     for outcome in others.into_iter().chain(reasons.map(JoinOutcome::Rejected)) {
         bodies.push(Body::JoinReply(Box::new(JoinReply {

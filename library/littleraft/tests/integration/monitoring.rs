@@ -100,9 +100,7 @@ fn log_bytes_span_segments_and_shrink_after_compaction() {
     }
     await_commands(cluster.at(1), 35);
     cluster.kill(1);
-    cluster.start_with(1, Journal::default(), |builder| {
-        builder.config(config.clone())
-    });
+    cluster.start_with(1, Journal::default(), |builder| builder.config(config.clone()));
     await_commands(cluster.at(1), 35);
 
     compact(cluster.at(1));

@@ -28,10 +28,7 @@ fn start_new(hosts: &Hosts, id: u64) -> Replica<Journal> {
 #[track_caller]
 fn assert_refuses_to_start(builder: Builder<Journal>, reason: &str) {
     let error = builder.start(Journal::default).unwrap_err();
-    assert!(
-        matches!(&error, StartError::Config(text) if text.contains(reason)),
-        "{error}"
-    );
+    assert!(matches!(&error, StartError::Config(text) if text.contains(reason)), "{error}");
 }
 
 #[test]
@@ -127,11 +124,7 @@ fn replica_refuses_to_start_with_another_cluster_id() {
     let hosts = Hosts::new();
     let [first, _second] = cluster_without_third(&hosts);
     let cluster_id = first.status().cluster_id;
-    let third = |id| {
-        hosts
-            .initial(3, 3)
-            .config(test_config(|config| config.cluster_id = Some(id)))
-    };
+    let third = |id| hosts.initial(3, 3).config(test_config(|config| config.cluster_id = Some(id)));
     assert_refuses_to_start(third(!cluster_id), "update `cluster_id` after `recover`");
     hosts.corrupt_log(3);
     assert_refuses_to_start(third(!cluster_id), "update `cluster_id` after `recover`");

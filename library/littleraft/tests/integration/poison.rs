@@ -17,10 +17,7 @@ use crate::common::{Journal, prepared, response, stop, until_some, wait};
 
 /// Starts one of three replicas, which panics on the command `panic` unless it is corrected.
 fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
-    let journal = move || Journal {
-        is_corrected,
-        ..Journal::default()
-    };
+    let journal = move || Journal { is_corrected, ..Journal::default() };
     hosts.track(hosts.initial(id, 3).start(journal).unwrap())
 }
 
@@ -42,10 +39,8 @@ fn corrected_binary_continues_a_stopped_cluster() {
 
     // The last replica may lose its quorum before it learns that the entry is committed.
     let stopped = until_some("a majority has stopped", || {
-        let stopped: Vec<_> = replicas
-            .iter()
-            .filter(|replica| replica.status().stopped.is_some())
-            .collect();
+        let stopped: Vec<_> =
+            replicas.iter().filter(|replica| replica.status().stopped.is_some()).collect();
         (stopped.len() >= 2).then_some(stopped)
     });
     let index = poison_index(stopped[0]);

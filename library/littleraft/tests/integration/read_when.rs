@@ -76,10 +76,7 @@ fn wait_continues_from_joining_to_the_initial_state() {
     assert_eq!(wait(read_when_length(&joining, 0)), Ok(0));
     let waiting = joining.read_when(|journal| journal.commands.first().cloned());
     await_check(&joining);
-    let factory = || Journal {
-        commands: vec!["initial".into()],
-        ..Journal::default()
-    };
+    let factory = || Journal { commands: vec!["initial".into()], ..Journal::default() };
     let _founder = hosts.track(hosts.initial(1, 1).start(factory).unwrap());
     assert_eq!(wait(waiting), Ok("initial".into()));
 }
@@ -96,9 +93,7 @@ fn backup_that_is_restored_after_joining_is_seen() {
     let backup = Backup::verify(input()).unwrap();
     let start = |id| {
         let restoration = backup.restoration(id, hosts.members(2));
-        backup
-            .restore_cluster(input(), &hosts.data(id), &restoration, None)
-            .unwrap();
+        backup.restore_cluster(input(), &hosts.data(id), &restoration, None).unwrap();
         // The backup must become visible without an election.
         let is_joining = |body: &Body| matches!(body, Body::Join(_) | Body::JoinReply(_));
         let transport = Filter::new(hosts.hub().transport(id), is_joining);
@@ -187,10 +182,7 @@ fn waits_have_their_own_limit() {
     let mut waiting: Vec<_> = (0..LIMIT).map(|_| read_when_length(replica, 2)).collect();
     wait(replica.read(|_| ())).unwrap();
     wait(replica.read_stale(|_| ())).unwrap();
-    assert_eq!(
-        wait(read_when_length(replica, 0)),
-        Err(Unavailable::Busy.into())
-    );
+    assert_eq!(wait(read_when_length(replica, 0)), Err(Unavailable::Busy.into()));
 
     waiting.pop();
     waiting.push(read_when_length(replica, 2));

@@ -17,9 +17,7 @@ use crate::common::{
 fn read_at_least_sees_write_on_any_replica() {
     // The last read waits for this timeout.
     let cluster = Journals::with(3, |builder| {
-        builder.config(test_config(|config| {
-            config.timeout = Duration::from_secs(5)
-        }))
+        builder.config(test_config(|config| config.timeout = Duration::from_secs(5)))
     });
     let leader = cluster.leader();
     let follower = cluster.follower();
@@ -27,9 +25,7 @@ fn read_at_least_sees_write_on_any_replica() {
         wait(cluster.at(leader).propose(format!("{number}").into()))
             .expect("proposal should succeed");
         let token = cluster.at(leader).status().applied;
-        let read = cluster
-            .at(follower)
-            .read_at_least(token, |journal| journal.commands.len());
+        let read = cluster.at(follower).read_at_least(token, |journal| journal.commands.len());
         assert_eq!(wait(read), Ok(number));
     }
     let index = cluster.at(leader).status().last_index + 1_000;
@@ -61,10 +57,7 @@ fn any_replica_can_query_the_leader() {
     let term = cluster.at(leader).status().term;
     for sender in [leader, follower] {
         let answer = wait(cluster.at(sender).query_leader("who leads"));
-        assert_eq!(
-            answer,
-            Ok(format!("{sender} asks who leads in term {term}").into())
-        );
+        assert_eq!(answer, Ok(format!("{sender} asks who leads in term {term}").into()));
     }
     let bytes = (16 << 10) + 1;
     let max_bytes = 16 << 10;
@@ -88,24 +81,14 @@ fn stale_read_reports_time_since_last_contact() {
     let token = cluster.at(leader).status().applied;
     wait(cluster.at(follower).read_at_least(token, |_| ()))
         .expect("follower should apply the write");
-    let stale = || {
-        wait(
-            cluster
-                .at(follower)
-                .read_stale(|journal| journal.commands.len()),
-        )
-    };
+    let stale = || wait(cluster.at(follower).read_stale(|journal| journal.commands.len()));
     let fresh = stale().expect("read should succeed");
     assert_eq!(fresh.value, 1);
     assert!(fresh.applied >= token);
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
     others.for_each(|id| cluster.kill(id));
     let isolated = until_some("the follower is out of contact", || {
-        let read = wait(
-            cluster
-                .at(follower)
-                .read_stale(|journal| journal.commands.len()),
-        );
+        let read = wait(cluster.at(follower).read_stale(|journal| journal.commands.len()));
         let read = read.expect("stale read should not need a quorum");
         (read.since_last_contact > Duration::from_millis(300)).then_some(read)
     });
@@ -120,10 +103,7 @@ fn stale_read_reports_time_since_last_contact() {
 fn followers_apply_without_a_heartbeat() {
     let cluster = Journals::new(3);
     let leader = cluster.at(cluster.leader());
-    let silent = Timing {
-        heartbeat: TIMEOUT,
-        election: 10 * TIMEOUT,
-    };
+    let silent = Timing { heartbeat: TIMEOUT, election: 10 * TIMEOUT };
     wait(leader.set_timing(silent)).expect("timing should be valid");
     let started_at = time::now();
     // The first write may still be followed by a heartbeat at the previous interval.
@@ -144,10 +124,7 @@ fn followers_apply_without_a_heartbeat() {
 fn lease_read_needs_no_round_trip() {
     let longest = Duration::from_secs(2);
     let drift = Duration::from_millis(1);
-    let slow = Timing {
-        heartbeat: Duration::from_millis(20),
-        election: Duration::from_secs(2),
-    };
+    let slow = Timing { heartbeat: Duration::from_millis(20), election: Duration::from_secs(2) };
     let leases = |builder: Builder<Journal>| {
         builder.timing(slow).config(test_config(|config| {
             config.lease_duration = Some(longest);
@@ -182,23 +159,16 @@ fn read_after_blocked_command_times_out() {
     let mut cluster = Journals::on_threads(1);
     cluster.kill(1);
     let with_short_timeout = |builder: Builder<Journal>| {
-        builder.config(test_config(|config| {
-            config.timeout = Duration::from_millis(500)
-        }))
+        builder.config(test_config(|config| config.timeout = Duration::from_millis(500)))
     };
     cluster.start_with(1, machine, with_short_timeout);
     // Otherwise, the command could time out before the election.
     cluster.leader();
     let blocked = cluster.at(1).propose("stuck".into());
-    until("the state machine is blocked", || {
-        is_blocked.load(Ordering::SeqCst)
-    });
+    until("the state machine is blocked", || is_blocked.load(Ordering::SeqCst));
     let read = wait(cluster.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(Unavailable::MachineBusy.into()));
-    assert_eq!(
-        wait(blocked),
-        Err(ProposeError::Unknown(UnknownCause::Timeout))
-    );
+    assert_eq!(wait(blocked), Err(ProposeError::Unknown(UnknownCause::Timeout)));
     should_block.store(false, Ordering::SeqCst);
     let options = ProposeOptions::new().timeout(TIMEOUT);
     let proposed = cluster.at(1).propose_with("on".into(), options);

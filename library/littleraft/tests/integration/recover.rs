@@ -38,9 +38,7 @@ fn start(hosts: &Hosts, id: u64) -> Replica<Journal> {
 
 fn counter_at(position: LogId) -> Counter {
     let mut counter = Counter::open(&Disk::default());
-    counter
-        .commit(position, &Default::default())
-        .expect("commit should succeed");
+    counter.commit(position, &Default::default()).expect("commit should succeed");
     counter
 }
 
@@ -62,9 +60,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
         wait(cluster[0].propose(command.into())).expect("proposal should succeed");
     }
     let old_cluster = cluster[0].status().cluster_id;
-    until("the survivor has all commands", || {
-        read_commands(&cluster[0]).len() == 70
-    });
+    until("the survivor has all commands", || read_commands(&cluster[0]).len() == 70);
     stop(cluster);
 
     // Inspecting the survivor changes nothing, so it can be repeated.
@@ -73,10 +69,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     assert_eq!(survivor.replica, ReplicaId(1));
     assert_eq!(survivor.cluster, old_cluster);
     assert_eq!(survivor.membership.voters().count(), 3);
-    assert!(
-        survivor.snapshot.is_some(),
-        "the commands should have triggered a snapshot"
-    );
+    assert!(survivor.snapshot.is_some(), "the commands should have triggered a snapshot");
     assert!(survivor.last.index > 70 && survivor.committed <= survivor.last.index);
 
     let recovery = accept().first_command("a new age");
@@ -183,9 +176,7 @@ fn recovery_commits_uncommitted_entries() {
 /// after receiving it. Returns the position of the snapshot.
 fn receive(hosts: &Hosts, from: u64, to: u64) -> LogId {
     let [sender, receiver] = [from, to].map(|id| offline_log(RealDisk, hosts.data(id)).snapshots());
-    let newest = sender
-        .newest(LogId::default())
-        .expect("read should succeed");
+    let newest = sender.newest(LogId::default()).expect("read should succeed");
     let mut reader = newest.snapshot.expect("a snapshot should exist");
     let mut bytes = Vec::new();
     io::copy(&mut reader, &mut bytes).expect("read should succeed");
@@ -202,23 +193,16 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     let mut cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
     cluster.iter().for_each(await_joined);
     wait(cluster[0].propose("early".into())).expect("proposal should succeed");
-    until("the third replica has the command", || {
-        read_commands(&cluster[2]).len() == 1
-    });
+    until("the third replica has the command", || read_commands(&cluster[2]).len() == 1);
     stop(cluster.pop());
     for number in 0..70 {
         wait(cluster[0].propose(format!("late {number}").into())).expect("proposal should succeed");
     }
     stop(cluster);
-    let log = inspect_cluster(hosts.data(3))
-        .expect("inspection should succeed")
-        .last;
+    let log = inspect_cluster(hosts.data(3)).expect("inspection should succeed").last;
     let newer = receive(&hosts, 1, 3);
     assert!(log.index < newer.index);
-    let name = format!(
-        "snapshots/{:016x}-{:016x}.snapshot",
-        newer.index, newer.term
-    );
+    let name = format!("snapshots/{:016x}-{:016x}.snapshot", newer.index, newer.term);
     let received = hosts.data(3).join(name);
 
     // A corrupt snapshot must cause an error instead of being ignored, because the snapshot shows
@@ -241,10 +225,7 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     wait(third.propose("on".into())).expect("proposal should succeed");
     stop([third]);
     let third = start(&hosts, 3);
-    assert_eq!(
-        read_commands(&third),
-        [&commands[..], &["on".to_owned()]].concat()
-    );
+    assert_eq!(read_commands(&third), [&commands[..], &["on".to_owned()]].concat());
 }
 
 #[test]
@@ -274,19 +255,13 @@ fn durable_state_machine_resumes_with_new_membership() {
     assert!(error.contains(&message), "{error}");
     assert_eq!(inspect_cluster(hosts.data(3)).unwrap(), survivor);
 
-    let recovery = accept()
-        .machine(&Counter::open(&disks[2]))
-        .first_command("+1");
+    let recovery = accept().machine(&Counter::open(&disks[2])).first_command("+1");
     for _ in 0..2 {
         recover_cluster(hosts.data(3), &recovery).expect("recovery should be idempotent");
     }
     let third = start(3);
     await_leadership(&third);
-    assert_eq!(
-        wait(third.propose("+1".into())),
-        Ok(72),
-        "no command should be applied twice"
-    );
+    assert_eq!(wait(third.propose("+1".into())), Ok(72), "no command should be applied twice");
     stop([third]);
     let record = disks[2].load();
     assert_eq!(record.count, 72);
@@ -313,32 +288,20 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     let hosts = Hosts::new();
     let about = |host, text| format!("{} {text}", hosts.data(host).display());
     let missing = rejection(&hosts.data(9));
-    assert!(
-        missing.contains(&about(9, "contains no replica")),
-        "{missing}"
-    );
-    assert!(
-        !hosts.data(9).exists(),
-        "inspection should not create the directory"
-    );
+    assert!(missing.contains(&about(9, "contains no replica")), "{missing}");
+    assert!(!hosts.data(9).exists(), "inspection should not create the directory");
 
     let sole_member = hosts.start(hosts.initial(1, 1));
     wait(sole_member.propose("x".into())).expect("proposal should succeed");
     let running = rejection(&hosts.data(1));
-    assert!(
-        running.contains(&about(1, "is in use by another")),
-        "{running}"
-    );
+    assert!(running.contains(&about(1, "is in use by another")), "{running}");
     stop([sole_member]);
     let message = rejection(&hosts.data(1));
     assert!(message.contains("is already the only voter"), "{message}");
 
     stop([hosts.start(hosts.idle(2))]);
     let message = rejection(&hosts.data(2));
-    assert!(
-        message.contains(&about(2, "contains no replica")),
-        "{message}"
-    );
+    assert!(message.contains(&about(2, "contains no replica")), "{message}");
 
     stop([hosts.start(hosts.builder(3).members([(3, hosts.address(3))]))]);
     let manifest = hosts.data(3).join("manifest");
@@ -358,10 +321,7 @@ fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let last = inspect_cluster(hosts.data(3)).unwrap().last;
     let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
     let error = recover_cluster(hosts.data(3), &ahead).expect_err("recovery should fail");
-    assert!(
-        matches!(error, RecoverError::StateMachineMismatch { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, RecoverError::StateMachineMismatch { .. }), "{error}");
 }
 
 /// The store crashed after it had stored two commands by itself, and before their `commit`.
@@ -408,10 +368,7 @@ fn recovery_rejects_a_store_that_is_ahead_of_the_log() {
     store.write().unwrap();
     let survivor = inspect_cluster(hosts.data(4)).unwrap();
     let error = recover_cluster(hosts.data(4), &accept().machine(&store)).unwrap_err();
-    assert!(
-        matches!(error, RecoverError::StateMachineAhead { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, RecoverError::StateMachineAhead { .. }), "{error}");
     assert_eq!(inspect_cluster(hosts.data(4)).unwrap(), survivor);
 
     // An empty log does not help, even after a start has created it.

@@ -95,10 +95,7 @@ fn empty_replica_takes_a_place_only_at_the_recorded_address() {
     let [first, _second, third] = hosts.start_three();
     stop([third]);
     let elsewhere = hosts.start(hosts.builder_on(4, 3).members(hosts.members(3)));
-    await_rejection(
-        &elsewhere,
-        &JoinRejection::OtherAddress(hosts.address(3).into()),
-    );
+    await_rejection(&elsewhere, &JoinRejection::OtherAddress(hosts.address(3).into()));
     wait(first.change_members(MemberChange::new().set_address(3, hosts.address(4)))).unwrap();
     await_healthy(&elsewhere);
 }
@@ -113,9 +110,7 @@ fn wiped_member_rejoins_only_with_the_token_or_without_any() {
     let third = hosts.start(hosts.initial(3, 3));
     await_rejection(&third, &JoinRejection::Token);
     stop([third]);
-    let error = hosts
-        .try_start(with_token(hosts.joining(3, 1), "staging"))
-        .unwrap_err();
+    let error = hosts.try_start(with_token(hosts.joining(3, 1), "staging")).unwrap_err();
     assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
     await_healthy(&hosts.start(hosts.joining(3, 1)));
 }
@@ -130,13 +125,8 @@ fn running_member_is_not_replaced() {
     // The reason must come from the leader, even if that is not the first member.
     make_leader(&second);
     // The running member must be in contact with the leader, and must not count as silent.
-    let long_election = Timing {
-        election: 2 * TIMEOUT,
-        ..timing()
-    };
-    until_some("the long timeout", || {
-        wait(third.set_timing(long_election)).ok()
-    });
+    let long_election = Timing { election: 2 * TIMEOUT, ..timing() };
+    until_some("the long timeout", || wait(third.set_timing(long_election)).ok());
     let before = third.status().members;
     let empty = hosts.start(hosts.initial(3, 3).data_dir(hosts.data(5)));
     await_rejection(&empty, &JoinRejection::StillActive);
@@ -178,9 +168,7 @@ fn state_without_its_log_is_replaced_only_with_self_healing() {
     let [first, _second, third] = hosts.start_three_stores(|builder| builder);
     stop([third]);
     hosts.delete_log(3);
-    let manual = hosts
-        .initial(3, 3)
-        .config(test_config(|config| config.self_healing = false));
+    let manual = hosts.initial(3, 3).config(test_config(|config| config.self_healing = false));
     let error = hosts.try_start_store(manual, Mode::PerCommand).unwrap_err();
     assert!(matches!(error, StartError::StateWithoutLog), "{error}");
 
@@ -188,14 +176,7 @@ fn state_without_its_log_is_replaced_only_with_self_healing() {
     let third = hosts.start_store(hosts.initial(3, 3));
     await_voters(&third);
     assert_eq!(total(&third), 101);
-    assert!(
-        third
-            .status()
-            .repair
-            .unwrap()
-            .cause
-            .contains("lost its log")
-    );
+    assert!(third.status().repair.unwrap().cause.contains("lost its log"));
 }
 
 /// Runs a cluster of one on the first host, and returns after its store has a total of 1.
@@ -227,8 +208,5 @@ fn state_does_not_start_with_the_log_of_another_cluster() {
     run_alone(&hosts);
     copy_dir(&hosts.state(2), &hosts.state(1));
     let started = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand);
-    assert!(
-        matches!(started, Err(StartError::ForeignState)),
-        "{started:?}"
-    );
+    assert!(matches!(started, Err(StartError::ForeignState)), "{started:?}");
 }

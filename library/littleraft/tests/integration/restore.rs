@@ -72,10 +72,7 @@ fn restored_founder_sends_the_backup_to_empty_members() {
     let cluster = restore(&hosts, 1, 3, "backup");
     let replicas = [start(&hosts, 1), second, third];
     assert_eq!(replicas.each_ref().map(total), [RESTORED; 3]);
-    assert_eq!(
-        replicas.map(|replica| replica.status().cluster_id),
-        [cluster; 3]
-    );
+    assert_eq!(replicas.map(|replica| replica.status().cluster_id), [cluster; 3]);
 }
 
 #[test]
@@ -128,10 +125,7 @@ fn restored_state_does_not_start_with_the_log_of_another_cluster() {
     restore(&hosts, 2, 2, "backup");
     copy_dir(&hosts.state(2), &hosts.state(1));
     let started = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand);
-    assert!(
-        matches!(started, Err(StartError::ForeignState)),
-        "{started:?}"
-    );
+    assert!(matches!(started, Err(StartError::ForeignState)), "{started:?}");
 }
 
 #[test]
@@ -141,21 +135,15 @@ fn index_in_a_restored_backup_is_rejected() {
     let mut store = hosts.open_store(1, Mode::PerCommand);
     store.current.applied = 50;
     store.write().unwrap();
-    let error = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
-        .unwrap_err();
+    let error = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap_err();
     assert!(error.to_string().contains("reset it to zero"), "{error}");
 }
 
 #[test]
 fn restore_rejects_existing_directory_and_non_member() {
     let hosts = Hosts::new();
-    let restore = |id| {
-        restore_cluster(
-            hosts.data(id),
-            &Restoration::new(id, hosts.members(3), "backup"),
-        )
-    };
+    let restore =
+        |id| restore_cluster(hosts.data(id), &Restoration::new(id, hosts.members(3), "backup"));
     restore(1).unwrap();
     let error = restore(1).unwrap_err();
     assert!(matches!(error, RecoverError::Exists { .. }), "{error}");

@@ -33,25 +33,10 @@ fn retry_on_any_replica_returns_original_response() {
         let result = response(cluster.at(id).propose_with("first".into(), with_id(first)));
         assert_eq!(result, Ok(1));
     }
-    assert_eq!(
-        response(
-            cluster
-                .at(leader)
-                .propose_with("second".into(), with_id(second))
-        ),
-        Ok(2)
-    );
+    assert_eq!(response(cluster.at(leader).propose_with("second".into(), with_id(second))), Ok(2));
     cluster.kill(leader);
-    let result = response(
-        cluster
-            .at(follower)
-            .propose_with("first".into(), with_id(first)),
-    );
-    assert_eq!(
-        result,
-        Ok(1),
-        "the next leader should return the same response"
-    );
+    let result = response(cluster.at(follower).propose_with("first".into(), with_id(first)));
+    assert_eq!(result, Ok(1), "the next leader should return the same response");
     assert_eq!(read_commands(cluster.at(follower)), ["first", "second"]);
 }
 
@@ -70,16 +55,10 @@ fn durable_state_machine_persists_sessions() {
     let replica = start();
     let mut session = wait(replica.register_session()).expect("session should be registered");
     let request_id = session.next_request_id();
-    assert_eq!(
-        response(replica.propose_with("+1".into(), with_id(request_id))),
-        Ok(1)
-    );
+    assert_eq!(response(replica.propose_with("+1".into(), with_id(request_id))), Ok(1));
     stop([replica]);
     let replica = start();
-    assert_eq!(
-        response(replica.propose_with("+1".into(), with_id(request_id))),
-        Ok(1)
-    );
+    assert_eq!(response(replica.propose_with("+1".into(), with_id(request_id))), Ok(1));
     assert_eq!(wait(replica.propose("+1".into())), Ok(2));
 }
 
@@ -118,11 +97,7 @@ fn sessions_require_a_response_encoding() {
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
     );
-    let request_id = RequestId {
-        session: 1,
-        number: 1,
-        settled: 1,
-    };
+    let request_id = RequestId { session: 1, number: 1, settled: 1 };
     let rejected = response(replica.propose_with("x".into(), with_id(request_id)));
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))

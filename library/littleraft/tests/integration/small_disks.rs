@@ -66,10 +66,7 @@ fn state_of_constant_size_never_fills_the_disk() {
             put(&replica, number % keys);
         }
         stop([replica]);
-        assert_eq!(
-            read(&start_values(&hosts, &disk), |values| values.0.len() as u64),
-            keys
-        );
+        assert_eq!(read(&start_values(&hosts, &disk), |values| values.0.len() as u64), keys);
     }
 }
 
@@ -111,11 +108,7 @@ fn durable_state_is_synced_before_its_log_fills_the_disk() {
     let start = || {
         let state = state.clone();
         let builder = hosts.initial(1, 1).disk(disk.clone());
-        hosts.track(
-            builder
-                .start_any(move || Counter::buffered(&state))
-                .unwrap(),
-        )
+        hosts.track(builder.start_any(move || Counter::buffered(&state)).unwrap())
     };
     let replica = start();
     let write = || until_some("disk space", || wait(replica.propose(value().into())).ok());
@@ -138,10 +131,7 @@ fn older_snapshot_and_its_log_are_kept_if_the_newest_is_corrupt() {
     propose(&replica, "third");
     hosts.await_report(1, "cannot free disk space");
     stop([replica]);
-    assert_eq!(
-        commands(&hosts.start(journal_on(&hosts, &disk))),
-        [FIRST, "second", "third"]
-    );
+    assert_eq!(commands(&hosts.start(journal_on(&hosts, &disk))), [FIRST, "second", "third"]);
 }
 
 #[test]
@@ -150,10 +140,7 @@ fn replica_restarts_on_a_full_disk() {
     let (replica, disk) = with_two_snapshots(&hosts);
     stop([replica]);
     disk.fill();
-    assert_eq!(
-        commands(&hosts.start(journal_on(&hosts, &disk))),
-        [FIRST, "second"]
-    );
+    assert_eq!(commands(&hosts.start(journal_on(&hosts, &disk))), [FIRST, "second"]);
 }
 
 #[test]
@@ -163,10 +150,7 @@ fn replica_restarts_with_one_unreadable_snapshot() {
         let (replica, mut disk) = with_two_snapshots(&hosts);
         stop([replica]);
         disk.unreadable = Some(hosts.snapshots(1).remove(unreadable));
-        assert_eq!(
-            commands(&hosts.start(journal_on(&hosts, &disk))),
-            [FIRST, "second"]
-        );
+        assert_eq!(commands(&hosts.start(journal_on(&hosts, &disk))), [FIRST, "second"]);
     }
 }
 
@@ -178,13 +162,7 @@ fn only_snapshot_is_kept_while_it_is_unreadable() {
     std::fs::remove_file(&hosts.snapshots(1)[0]).unwrap();
     disk.unreadable = hosts.snapshots(1).pop();
     let error = hosts.try_start(journal_on(&hosts, &disk)).unwrap_err();
-    assert!(
-        matches!(error, StartError::Storage(StorageError::Fatal(_))),
-        "{error}"
-    );
+    assert!(matches!(error, StartError::Storage(StorageError::Fatal(_))), "{error}");
     disk.unreadable = None;
-    assert_eq!(
-        commands(&hosts.start(journal_on(&hosts, &disk))),
-        [FIRST, "second"]
-    );
+    assert_eq!(commands(&hosts.start(journal_on(&hosts, &disk))), [FIRST, "second"]);
 }

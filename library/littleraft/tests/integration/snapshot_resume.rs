@@ -66,9 +66,6 @@ fn streamed_snapshot_transfer_resumes() {
     let counts = wait(straggler.read(|counter| (counter.count, counter.applied_here)));
     let (count, applied) = counts.expect("read should succeed");
     assert_eq!(count, total);
-    assert!(
-        applied < total,
-        "the replica should have caught up from a snapshot"
-    );
+    assert!(applied < total, "the replica should have caught up from a snapshot");
     cluster.assert_little_was_resent(bytes_before_cut);
 }

@@ -39,10 +39,7 @@ impl RawStateMachine for Counter {
     fn snapshot(&self) -> io::Result<Self> {
         if self.count == 0 {
             // The initial state is neither counted nor delayed.
-            return Ok(Self {
-                may_write: Arc::new(true.into()),
-                ..Self::default()
-            });
+            return Ok(Self { may_write: Arc::new(true.into()), ..Self::default() });
         }
         self.snapshots.fetch_add(1, Ordering::SeqCst);
         Ok(self.clone())
@@ -58,9 +55,7 @@ impl RawStateMachine for Counter {
 impl Snapshot for Counter {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.is_writing.store(true, Ordering::SeqCst);
-        until("writing is allowed", || {
-            self.may_write.load(Ordering::SeqCst)
-        });
+        until("writing is allowed", || self.may_write.load(Ordering::SeqCst));
         if self.fails_next_write.swap(false, Ordering::SeqCst) {
             return Err(io::Error::other("injected failure"));
         }
@@ -81,14 +76,10 @@ fn commands_are_applied_while_snapshot_is_written() {
     let machine = Counter::default();
     let disk = MemoryDisk::new();
     let builder = sole_member(&disk).config(test_config(|config| config.snapshot_entries = 10));
-    let replica = builder
-        .start(prepared(machine.clone()))
-        .expect("replica should start");
+    let replica = builder.start(prepared(machine.clone())).expect("replica should start");
     let propose = |count| assert_eq!(wait(replica.propose("+1".into())), Ok(count));
     (1..=10).for_each(propose);
-    until("a snapshot is being written", || {
-        machine.is_writing.load(Ordering::SeqCst)
-    });
+    until("a snapshot is being written", || machine.is_writing.load(Ordering::SeqCst));
     (11..=100).for_each(propose);
     assert_eq!(wait(replica.read(|counter| counter.count)), Ok(100));
     assert_eq!(
@@ -98,9 +89,7 @@ fn commands_are_applied_while_snapshot_is_written() {
     );
 
     machine.may_write.store(true, Ordering::SeqCst);
-    until("two snapshots are saved and the log is compacted", || {
-        is_compacted(&replica, 1)
-    });
+    until("two snapshots are saved and the log is compacted", || is_compacted(&replica, 1));
     stop([replica]);
     let replica = sole_member(&disk).start(Counter::default);
     let replica = replica.expect("replica should start");
@@ -112,12 +101,9 @@ fn snapshot_is_triggered_by_log_size() {
     let _watchdog = Watchdog::start();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder = sole_member(&MemoryDisk::new()).config(test_config(|config| {
-        config.snapshot_bytes = 100_000..=100_000
-    }));
-    let replica = builder
-        .start(prepared(machine.clone()))
-        .expect("replica should start");
+    let builder = sole_member(&MemoryDisk::new())
+        .config(test_config(|config| config.snapshot_bytes = 100_000..=100_000));
+    let replica = builder.start(prepared(machine.clone())).expect("replica should start");
     for count in 1..=10 {
         assert_eq!(wait(replica.propose(vec![0; 10_000].into())), Ok(count));
         // If the command triggers a snapshot, the snapshot is taken before this read is served.
@@ -135,9 +121,8 @@ fn snapshots_resume_after_a_failure() {
         fails_next_write: Arc::new(true.into()),
         ..Counter::default()
     };
-    let replica = sole_member(&MemoryDisk::new())
-        .start(prepared(counter))
-        .expect("replica should start");
+    let replica =
+        sole_member(&MemoryDisk::new()).start(prepared(counter)).expect("replica should start");
     assert_eq!(wait(replica.propose(Bytes::new())), Ok(1));
     wait(replica.take_snapshot()).expect_err("first snapshot should fail");
     await_status(&replica, |status| status.snapshot_error.is_some());

@@ -57,20 +57,11 @@ fn wiped_first_member_stops_its_duplicate_cluster() {
     let [second, _third] = start_others(&hosts);
     await_stop(&duplicate);
     let stopped = wait(duplicate.stop());
-    assert!(
-        matches!(stopped, Err(StopReason::ClusterConflict { .. })),
-        "{stopped:?}"
-    );
+    assert!(matches!(stopped, Err(StopReason::ClusterConflict { .. })), "{stopped:?}");
     assert_eq!(commands(&second), [FIRST]);
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
     assert!(
-        matches!(
-            error,
-            StartError::Blocked {
-                reason: StopReason::ClusterConflict { .. },
-                ..
-            }
-        ),
+        matches!(error, StartError::Blocked { reason: StopReason::ClusterConflict { .. }, .. }),
         "{error}"
     );
     hosts.assert_data_is_kept(1);
@@ -90,10 +81,7 @@ fn first_member_of_a_grown_duplicate_stops() {
 
     let original = start_others(&hosts);
     let reason = await_stop(&duplicate);
-    assert!(
-        matches!(reason, StopReason::ClusterConflict { .. }),
-        "{reason}"
-    );
+    assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
     assert_eq!(original.each_ref().map(commands), [[FIRST]; 2]);
 }
 
@@ -119,10 +107,7 @@ fn duplicate_stops_if_its_first_member_is_added_again() {
     // At its plain name, it bootstraps without waiting for a ping.
     let duplicate = hosts.start(hosts.initial(1, 1));
     let reason = await_stop(&duplicate);
-    assert!(
-        matches!(reason, StopReason::ClusterConflict { .. }),
-        "{reason}"
-    );
+    assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
 }
 
 #[test]
@@ -132,10 +117,7 @@ fn import_waits_until_the_old_members_have_stopped() {
     hosts.wipe(1);
     let old = start_others(&hosts);
     assert_eq!(commands(&old[0]), [FIRST]);
-    let backup = || Journal {
-        commands: vec!["backup".into()],
-        ..Journal::default()
-    };
+    let backup = || Journal { commands: vec!["backup".into()], ..Journal::default() };
     let first = hosts.track(hosts.initial(1, 1).import().start(backup).unwrap());
     hosts.await_report(1, "same settings is running");
     assert_eq!(old[0].status().members[0].replacement, None);

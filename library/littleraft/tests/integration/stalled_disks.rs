@@ -75,9 +75,7 @@ fn slow_batches_are_applied_in_order() {
         .start(prepared(journal))
         .expect("replica should start");
     let mut writes = vec![replica.propose("stuck".into())];
-    until("the state machine blocks", || {
-        is_blocked.load(Ordering::SeqCst)
-    });
+    until("the state machine blocks", || is_blocked.load(Ordering::SeqCst));
 
     // Queue several batches. Commands that arrive during a stall are committed together.
     for _ in 0..3 {

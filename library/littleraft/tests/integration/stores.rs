@@ -16,17 +16,13 @@ use crate::common::{reduce_voters, response, stop, test_config, until, until_som
 #[test]
 fn command_that_the_store_has_committed_is_not_applied_again() {
     let hosts = Hosts::new();
-    let replica = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
-        .unwrap();
+    let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap();
     let mut session = wait(replica.register_session()).unwrap();
     let options = ProposeOptions::new().request_id(session.next_request_id());
     assert!(wait(replica.propose_with(CRASH, options)).is_err());
     stop([replica]);
 
-    let replica = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
-        .unwrap();
+    let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap();
     assert_eq!(total(&replica), CRASH);
     let retried = response(replica.propose_with(CRASH, options));
     assert_eq!(retried, Err(ProposeError::ResponseDiscarded { number: 1 }));
@@ -37,24 +33,18 @@ fn command_that_the_store_has_committed_is_not_applied_again() {
 #[test]
 fn undeclared_index_is_rejected() {
     let hosts = Hosts::new();
-    let replica = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::Undeclared)
-        .unwrap();
+    let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::Undeclared).unwrap();
     assert_eq!(wait(replica.propose(1)), Ok(1));
     assert!(wait(replica.propose(CRASH)).is_err());
     stop([replica]);
-    let error = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::Undeclared)
-        .unwrap_err();
+    let error = hosts.try_start_store(hosts.initial(1, 1), Mode::Undeclared).unwrap_err();
     assert!(error.to_string().contains("`applied_index`"), "{error}");
 }
 
 #[test]
 fn fatal_error_stops_the_replica() {
     let hosts = Hosts::new();
-    let replica = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
-        .unwrap();
+    let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap();
     drop(replica.propose(FATAL));
     let reason = until_some("the stop", || replica.status().stopped);
     assert_eq!(reason, StopReason::Machine("fsync failed".into()));
@@ -63,9 +53,8 @@ fn fatal_error_stops_the_replica() {
 #[test]
 fn store_is_synced_so_that_the_log_can_be_compacted() {
     let hosts = Hosts::new();
-    let builder = hosts
-        .initial(1, 1)
-        .config(test_config(|config| config.retained_entries = Some(10)));
+    let builder =
+        hosts.initial(1, 1).config(test_config(|config| config.retained_entries = Some(10)));
     let replica = hosts.try_start_store(builder, Mode::Buffered).unwrap();
     until("a compaction", || {
         wait(replica.propose(1)).unwrap();
@@ -76,9 +65,7 @@ fn store_is_synced_so_that_the_log_can_be_compacted() {
 #[test]
 fn store_that_never_syncs_is_reported() {
     let hosts = Hosts::new();
-    let replica = hosts
-        .try_start_store(hosts.initial(1, 1), Mode::NeverSyncs)
-        .unwrap();
+    let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::NeverSyncs).unwrap();
     let error = until_some("the report", || {
         let proposals: Vec<_> = (0..10_000).map(|_| replica.propose(1)).collect();
         for proposal in proposals {
@@ -94,9 +81,7 @@ fn store_that_never_syncs_is_reported() {
 fn stored_commands_are_committed_and_visible_without_a_leader() {
     let hosts = Hosts::new();
     let [first, second, third] = hosts.start_three_stores(|builder| builder);
-    let index = wait(second.propose_with(1, ProposeOptions::new()))
-        .unwrap()
-        .index;
+    let index = wait(second.propose_with(1, ProposeOptions::new())).unwrap().index;
     assert_eq!(total(&first), 101);
     drop(first.propose(CRASH));
     until_some("the crash", || first.status().stopped);
@@ -105,32 +90,21 @@ fn stored_commands_are_committed_and_visible_without_a_leader() {
     let first = hosts.start_store(hosts.initial(1, 3));
     let stale = wait(first.read_stale(|store| store.current.clone())).unwrap();
     assert!(stale.value.applied > index && stale.applied >= stale.value.applied);
-    until("the replay", || {
-        first.status().applied >= stale.value.applied
-    });
+    until("the replay", || first.status().applied >= stale.value.applied);
 }
 
 #[test]
 fn restore_is_repeated_after_a_crash_before_the_commit() {
     let hosts = Hosts::new();
     hosts.fill_store(1);
-    let first = hosts
-        .try_start_store(hosts.initial(1, 1).import(), Mode::PerCommand)
-        .unwrap();
+    let first = hosts.try_start_store(hosts.initial(1, 1).import(), Mode::PerCommand).unwrap();
     // A replica that joins could be promoted before it crashes, which would cost the quorum.
     let second = hosts.idle(2).start_durable(Store::crashing).unwrap();
     wait(first.change_members(MemberChange::new().add_learner(2, hosts.address(2)))).unwrap();
     await_stop(&second);
     stop([second]);
     assert_eq!(wait(first.propose(1)), Ok(101));
-    assert_eq!(
-        total(
-            &hosts
-                .try_start_store(hosts.idle(2), Mode::PerCommand)
-                .unwrap()
-        ),
-        101
-    );
+    assert_eq!(total(&hosts.try_start_store(hosts.idle(2), Mode::PerCommand).unwrap()), 101);
 }
 
 /// On Linux, `/dev/shm` is another file system, to which the state cannot be renamed.
@@ -138,18 +112,12 @@ fn restore_is_repeated_after_a_crash_before_the_commit() {
 fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     let hosts = Hosts::new();
     let mode = Mode::PerCommand;
-    let elsewhere = tempfile::tempdir_in("/dev/shm")
-        .or_else(|_| tempfile::tempdir())
-        .unwrap();
+    let elsewhere = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let state_dir = elsewhere.path().join("store");
     // An imported cluster has no complete log, so the repair installs a snapshot.
     hosts.fill_store(1);
-    let first = hosts
-        .try_start_store(hosts.initial(1, 1).import(), mode)
-        .unwrap();
-    let second = hosts
-        .try_start_store(hosts.joining(2, 1).state_dir(&state_dir), mode)
-        .unwrap();
+    let first = hosts.try_start_store(hosts.initial(1, 1).import(), mode).unwrap();
+    let second = hosts.try_start_store(hosts.joining(2, 1).state_dir(&state_dir), mode).unwrap();
     await_voters(&second);
     // A repair needs the other members to form a majority.
     reduce_voters(&first, MemberChange::new().demote(2));
@@ -164,9 +132,7 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     until_some("a write", || wait(first.propose(0)).ok());
     assert_eq!((view.total, total(&second)), (100, 100));
     assert!(state_dir.join("record").exists());
-    until("the old state to be deleted", || {
-        fs::read_dir(elsewhere.path()).unwrap().count() == 1
-    });
+    until("the old state to be deleted", || fs::read_dir(elsewhere.path()).unwrap().count() == 1);
     stop([first, second]);
 }
 
@@ -180,10 +146,7 @@ fn conformance_check_commits_and_reopens_a_store() {
             [1, 2, 3],
         )
     };
-    assert_eq!(
-        [Mode::PerCommand, Mode::Buffered].map(check),
-        [Ok(()), Ok(())]
-    );
+    assert_eq!([Mode::PerCommand, Mode::Buffered].map(check), [Ok(()), Ok(())]);
     let violation = check(Mode::NeverSyncs).unwrap_err();
     assert!(violation.requirement.contains("durable"), "{violation}");
 }

@@ -107,9 +107,7 @@ fn any_replica_transfers_leadership() {
 fn lost_transfer_request_times_out() {
     let hosts = Hosts::new();
     let _first = hosts.start(hosts.initial(1, 1));
-    let link = Filter::new(hosts.hub().transport(2), |body| {
-        !matches!(body, Body::Transfer(_))
-    });
+    let link = Filter::new(hosts.hub().transport(2), |body| !matches!(body, Body::Transfer(_)));
     let second = hosts.start(hosts.joining(2, 1).cluster(link));
     await_voters(&second);
     let transferred = wait(second.transfer_leadership(Some(2.into())));

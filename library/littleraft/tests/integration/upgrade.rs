@@ -68,16 +68,10 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     let paused =
         old.status_when(|status| status.apply_error.is_some() && status.state == State::Follower);
     let error = wait(paused).unwrap().apply_error.unwrap();
-    assert_eq!(
-        (error.index, error.kind),
-        (index, io::ErrorKind::Unsupported)
-    );
+    assert_eq!((error.index, error.kind), (index, io::ErrorKind::Unsupported));
     let fact = format!("cannot decode the command in entry {index}:");
     assert!(error.message.contains(&fact), "{error}");
-    assert!(
-        error.message.contains("a binary that can decode it"),
-        "{error}"
-    );
+    assert!(error.message.contains("a binary that can decode it"), "{error}");
 
     // Replica 2 now needs the paused replica's vote and acknowledgments.
     stop([two, three]);

@@ -55,15 +55,11 @@ fn propose(replica: &Replica<Journal>, count: usize) {
 }
 
 fn await_following(witness: &Replica<Witness>, leader: u64) {
-    until("the witness follows the leader", || {
-        witness.status().leader == Some(ReplicaId(leader))
-    });
+    until("the witness follows the leader", || witness.status().leader == Some(ReplicaId(leader)));
 }
 
 fn await_discard(dir: &Path, index: u64) {
-    until("the witness discards the entry", || {
-        *stored_indices(dir).start() > index
-    });
+    until("the witness discards the entry", || *stored_indices(dir).start() > index);
 }
 
 #[test]
@@ -125,9 +121,7 @@ fn joiner<M: RawStateMachine>(id: u64) -> Builder<M> {
 #[test]
 fn witness_joins_and_leaves() {
     let cluster = Journals::new(2);
-    let witness = joiner(WITNESS)
-        .start_witness()
-        .expect("witness should start");
+    let witness = joiner(WITNESS).start_witness().expect("witness should start");
     let addition = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
     let joined = wait(cluster.at(1).change_members(addition)).expect("witness should be added");
     assert!(joined.is_voter(ReplicaId(WITNESS)) && joined.is_witness(ReplicaId(WITNESS)));
@@ -181,30 +175,32 @@ fn inconsistent_witness_settings_are_rejected() {
             .and_then(await_start)
             .expect_err("start should fail")
     };
-    for (error, text) in [
-        (
-            start(three(3).config(test_config(|config| config.witnesses = vec![3.into()]))),
-            "start it with `start_witness`",
-        ),
-        (
-            start(three(1).config(test_config(|config| config.witnesses = vec![9.into()]))),
-            "replica 9 is not among the members",
-        ),
-        (
-            start(three(1).config(test_config(|config| {
-                config.witnesses = [1, 2, 3].map(Into::into).into()
-            }))),
-            "all members are witnesses",
-        ),
-        (
-            test_builder(1)
-                .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
-                .start_witness()
-                .and_then(await_start)
-                .expect_err("start should fail"),
-            "replica 1 is not a witness",
-        ),
-    ] {
+    for (error, text) in
+        [
+            (
+                start(three(3).config(test_config(|config| config.witnesses = vec![3.into()]))),
+                "start it with `start_witness`",
+            ),
+            (
+                start(three(1).config(test_config(|config| config.witnesses = vec![9.into()]))),
+                "replica 9 is not among the members",
+            ),
+            (
+                start(three(1).config(test_config(|config| {
+                    config.witnesses = [1, 2, 3].map(Into::into).into()
+                }))),
+                "all members are witnesses",
+            ),
+            (
+                test_builder(1)
+                    .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
+                    .start_witness()
+                    .and_then(await_start)
+                    .expect_err("start should fail"),
+                "replica 1 is not a witness",
+            ),
+        ]
+    {
         assert!(error.to_string().contains(text), "{error}");
     }
 }
@@ -225,29 +221,13 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         .map(drop)
         .expect_err("a witness should not start as a full replica");
     assert!(
-        matches!(
-            error,
-            StartError::RoleMismatch {
-                id: ReplicaId(3),
-                is_witness: true
-            }
-        ),
+        matches!(error, StartError::RoleMismatch { id: ReplicaId(3), is_witness: true }),
         "{error}"
     );
-    let error = hosts
-        .idle(1)
-        .start_witness()
-        .and_then(await_start)
-        .map(drop);
+    let error = hosts.idle(1).start_witness().and_then(await_start).map(drop);
     let error = error.expect_err("a full replica should not start as a witness");
     assert!(
-        matches!(
-            error,
-            StartError::RoleMismatch {
-                id: ReplicaId(1),
-                is_witness: false
-            }
-        ),
+        matches!(error, StartError::RoleMismatch { id: ReplicaId(1), is_witness: false }),
         "{error}"
     );
     let error = recover_cluster(hosts.data(3), &Recovery::accept_data_loss());
@@ -261,10 +241,7 @@ fn replica_added_with_wrong_kind_is_rejected() {
     let full = joiner(3).start(Journal::default);
     let full = full.expect("replica should start");
     let witness = joiner(4).start_witness().expect("witness should start");
-    let changes = MemberChange::new()
-        .add_witness(3, "3")
-        .add(4, "4")
-        .no_wait_for_promotion();
+    let changes = MemberChange::new().add_witness(3, "3").add(4, "4").no_wait_for_promotion();
     wait(cluster.at(1).change_members(changes)).expect("replicas should be added");
     await_rejection(&full, &JoinRejection::Witness);
     await_rejection(&witness, &JoinRejection::Witness);
@@ -275,19 +252,10 @@ fn replica_added_with_wrong_kind_is_rejected() {
 #[test]
 fn witness_starts_with_membership_of_former_replica() {
     let hosts = Hosts::new();
-    let identity = Identity {
-        cluster: 7,
-        replica: ReplicaId(WITNESS),
-        directory_id: 2,
-    };
-    let first = Member {
-        directory_id: Some(1),
-        ..Member::voter(1, "1")
-    };
-    let former = Member {
-        directory_id: Some(identity.directory_id ^ 1),
-        ..Member::voter(WITNESS, "")
-    };
+    let identity = Identity { cluster: 7, replica: ReplicaId(WITNESS), directory_id: 2 };
+    let first = Member { directory_id: Some(1), ..Member::voter(1, "1") };
+    let former =
+        Member { directory_id: Some(identity.directory_id ^ 1), ..Member::voter(WITNESS, "") };
     let base = SnapshotMeta {
         position: LogId::new(5, 1),
         membership: Membership {
@@ -298,25 +266,13 @@ fn witness_starts_with_membership_of_former_replica() {
     };
     let write = Write {
         id: 1,
-        hard_state: HardState {
-            current_term: 1,
-            ..HardState::default()
-        },
+        hard_state: HardState { current_term: 1, ..HardState::default() },
         base: Some(Box::new(base)),
         entries: [].into(),
     };
-    let opened = Wal::open(
-        Arc::new(RealDisk),
-        &hosts.data(WITNESS),
-        Options::default(),
-        &identity,
-    );
+    let opened = Wal::open(Arc::new(RealDisk), &hosts.data(WITNESS), Options::default(), &identity);
     let (mut log, _) = opened.expect("log should open");
     log.append(&[&write]).expect("append should succeed");
     drop(log);
-    hosts
-        .idle(WITNESS)
-        .start_witness()
-        .and_then(await_start)
-        .expect("witness should restart");
+    hosts.idle(WITNESS).start_witness().and_then(await_start).expect("witness should restart");
 }

@@ -59,8 +59,7 @@ impl Recorder {
     pub fn wait_rejection(&self, part: &str) -> Rejection {
         self.wait(part, |record| {
             let mut all = record.rejected.iter();
-            all.find(|rejection| rejection.to_string().contains(part))
-                .cloned()
+            all.find(|rejection| rejection.to_string().contains(part)).cloned()
         })
     }
 
@@ -116,10 +115,7 @@ impl Endpoint {
 
     pub fn wait_unreachable(&self, part: &str, count: usize) {
         self.recorder.wait(part, |record| {
-            let mut errors = record
-                .unreachable
-                .iter()
-                .filter(|(_, error)| error.contains(part));
+            let mut errors = record.unreachable.iter().filter(|(_, error)| error.contains(part));
             errors.nth(count - 1).map(drop)
         });
     }
@@ -130,19 +126,11 @@ pub fn start(listener: Listener) -> Endpoint {
     let address = address(&listener);
     let handler: Arc<dyn Handler> = recorder.clone();
     let tcp = listener.start(handler).unwrap();
-    Endpoint {
-        tcp,
-        recorder,
-        address,
-        _watchdog: Watchdog::start(),
-    }
+    Endpoint { tcp, recorder, address, _watchdog: Watchdog::start() }
 }
 
 pub fn pair(options: Options) -> (Endpoint, Endpoint) {
-    (
-        start(listen_with(options.clone())),
-        start(listen_with(options)),
-    )
+    (start(listen_with(options.clone())), start(listen_with(options)))
 }
 
 pub fn message(from: u64, to: u64, body: Body) -> Message {
@@ -170,10 +158,7 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
         payload,
     };
     let append = AppendEntries {
-        header: RequestHeader {
-            rpc_id: RpcId(number),
-            ..RequestHeader::default()
-        },
+        header: RequestHeader { rpc_id: RpcId(number), ..RequestHeader::default() },
         prev_log: LogId::default(),
         leader_commit: Index::ZERO,
         compact_to: Index::ZERO,

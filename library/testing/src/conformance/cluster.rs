@@ -53,10 +53,7 @@ fn check_delivery<C: Cluster>(
     mut one: C,
     mut two: C,
 ) -> Result<(), Violation> {
-    let inboxes = [
-        start(&mut one, addresses[0])?,
-        start(&mut two, addresses[1])?,
-    ];
+    let inboxes = [start(&mut one, addresses[0])?, start(&mut two, addresses[1])?];
     check_arrival(&one, (2, addresses[1]), &inboxes[1], 100, DELIVERY)?;
     check_arrival(&two, (1, addresses[0]), &inboxes[0], 100, DELIVERY)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
@@ -75,9 +72,7 @@ fn check_delivery<C: Cluster>(
 /// Starts a transport, and returns the messages that it delivers.
 fn start(transport: &mut impl Cluster, address: &str) -> Result<Receiver<Message>, Violation> {
     let (sender, delivered) = channel();
-    transport
-        .start(channel_inbox(address, sender))
-        .map_err(|error| violation(START, error))?;
+    transport.start(channel_inbox(address, sender)).map_err(|error| violation(START, error))?;
     Ok(delivered)
 }
 

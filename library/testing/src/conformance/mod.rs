@@ -26,11 +26,7 @@ fn ensure(
     requirement: &'static str,
     found: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
-    if holds {
-        Ok(())
-    } else {
-        Err(violation(requirement, found()))
-    }
+    if holds { Ok(()) } else { Err(violation(requirement, found())) }
 }
 
 fn violation(requirement: &'static str, found: impl ToString) -> Violation {

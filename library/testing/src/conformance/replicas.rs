@@ -31,10 +31,7 @@ pub(super) fn check<C: Cluster>(
     let mut builder = |id: u64| {
         let mut config = Config::default();
         config.snapshot_entries = 10;
-        Replica::builder(id)
-            .disk(MemoryDisk::new())
-            .cluster(connect(ReplicaId(id)))
-            .config(config)
+        Replica::builder(id).disk(MemoryDisk::new()).cluster(connect(ReplicaId(id))).config(config)
     };
     let members = [(1, addresses[0]), (2, addresses[1])];
     let first = start(builder(1).members(members), COMMITS)?;
@@ -52,10 +49,7 @@ pub(super) fn check<C: Cluster>(
     let second = start(builder(2).members(members), REJOINS)?;
     wait_until_voter(&second, REJOINS)?;
     for replica in [first, second, third] {
-        replica
-            .stop()
-            .wait()
-            .map_err(|reason| violation(REJOINS, reason))?;
+        replica.stop().wait().map_err(|reason| violation(REJOINS, reason))?;
     }
     Ok(())
 }
@@ -65,23 +59,14 @@ fn start(
     builder: Builder<Buffer>,
     requirement: &'static str,
 ) -> Result<Replica<Buffer>, Violation> {
-    builder
-        .start(Buffer::default)
-        .map_err(|error| violation(requirement, error))
+    builder.start(Buffer::default).map_err(|error| violation(requirement, error))
 }
 
 /// Waits until the replica has caught up and is a voter.
 fn wait_until_voter(replica: &Replica<Buffer>, requirement: &'static str) -> Result<(), Violation> {
     retry(requirement, || {
-        replica
-            .read(|_| ())
-            .wait()
-            .map_err(|error| error.to_string())?;
-        if replica.status().is_voter {
-            Ok(())
-        } else {
-            Err("it is not a voter".to_owned())
-        }
+        replica.read(|_| ()).wait().map_err(|error| error.to_string())?;
+        if replica.status().is_voter { Ok(()) } else { Err("it is not a voter".to_owned()) }
     })
 }
 

@@ -138,9 +138,7 @@ where
         step.finish(&mut machine, COMMANDS)?;
         step.apply(&mut other, COMMANDS)?;
 
-        machine
-            .sync()
-            .map_err(|error| step.violation(DURABLE, error))?;
+        machine.sync().map_err(|error| step.violation(DURABLE, error))?;
         let committed = step.committed();
         step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;
         machine = reopen(machine, DURABLE)?;
@@ -161,12 +159,8 @@ fn expect_empty(
     expected: bool,
     what: &str,
 ) -> Result<(), Violation> {
-    let is_empty = machine
-        .is_empty()
-        .map_err(|error| violation(EMPTY, error))?;
-    ensure(is_empty == expected, EMPTY, || {
-        format!("it returned {is_empty} for {what}")
-    })
+    let is_empty = machine.is_empty().map_err(|error| violation(EMPTY, error))?;
+    ensure(is_empty == expected, EMPTY, || format!("it returned {is_empty} for {what}"))
 }
 
 /// An encoded command and the context in which it is applied.
@@ -184,11 +178,7 @@ impl Step {
         let context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
         let command = (M::COMMAND_ENCODING.encode)(command)
             .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;
-        Ok(Self {
-            number,
-            command,
-            context,
-        })
+        Ok(Self { number, command, context })
     }
 
     /// Applies and commits the command, and then fires the timer if it is due.
@@ -219,10 +209,7 @@ impl Step {
         requirement: &'static str,
     ) -> Result<(), Violation> {
         self.commit(machine, requirement)?;
-        if machine
-            .next_deadline()
-            .is_some_and(|at| at <= self.context.time)
-        {
+        if machine.next_deadline().is_some_and(|at| at <= self.context.time) {
             machine.on_timer(&self.context);
             self.commit(machine, requirement)?;
         }
@@ -246,10 +233,7 @@ impl Step {
     }
 
     fn violation(&self, requirement: &'static str, error: io::Error) -> Violation {
-        violation(
-            requirement,
-            format!("command {} failed: {error}", self.number),
-        )
+        violation(requirement, format!("command {} failed: {error}", self.number))
     }
 
     fn compare<T: PartialEq + Debug>(
@@ -276,12 +260,7 @@ impl Step {
     {
         self.compare(requirement, "states", one, other)?;
         self.compare(requirement, "digests", &one.digest(), &other.digest())?;
-        self.compare(
-            requirement,
-            "timers",
-            &one.next_deadline(),
-            &other.next_deadline(),
-        )
+        self.compare(requirement, "timers", &one.next_deadline(), &other.next_deadline())
     }
 }
 

@@ -14,8 +14,7 @@ pub struct Network {
 impl Network {
     /// Partitions a replica from `others`, in both directions.
     pub fn separate(&mut self, id: u64, others: impl Iterator<Item = u64>) {
-        self.cut
-            .extend(others.flat_map(|other| [(id, other), (other, id)]));
+        self.cut.extend(others.flat_map(|other| [(id, other), (other, id)]));
     }
 
     /// Restores all links of a replica.

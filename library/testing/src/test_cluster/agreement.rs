@@ -66,10 +66,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         &self,
         value: impl Fn(&M) -> T + Clone + Send + 'static,
     ) -> Vec<(u64, StaleRead<T>)> {
-        while request_all(&self.members(), |replica| replica.read(|_| ()))
-            .await
-            .is_none()
-        {
+        while request_all(&self.members(), |replica| replica.read(|_| ())).await.is_none() {
             sleep(100 * TICK).await;
         }
         // Timers and the application's tasks may keep the log growing.
@@ -77,9 +74,7 @@ impl<M: RawStateMachine> TestCluster<M> {
             let reads =
                 request_all(&self.members(), |replica| replica.read_stale(value.clone())).await;
             if let Some(reads) = reads
-                && reads
-                    .iter()
-                    .all(|(_, read)| read.applied == reads[0].1.applied)
+                && reads.iter().all(|(_, read)| read.applied == reads[0].1.applied)
             {
                 return reads;
             }
@@ -90,11 +85,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Returns the replicas that must have the state.
     fn members(&self) -> Vec<Replica<M>> {
         let mut members = Vec::new();
-        for status in self
-            .ids()
-            .into_iter()
-            .filter_map(|id| self.hosts.status(id))
-        {
+        for status in self.ids().into_iter().filter_map(|id| self.hosts.status(id)) {
             match &status.stopped {
                 Some(StopReason::Removed) => {}
                 Some(reason) => panic!("replica {} has stopped: {reason}", status.id),
@@ -102,11 +93,7 @@ impl<M: RawStateMachine> TestCluster<M> {
                 None => members.push(self.replica(status.id.0)),
             }
         }
-        assert!(
-            !members.is_empty(),
-            "no replica runs `{}`",
-            type_name::<M>()
-        );
+        assert!(!members.is_empty(), "no replica runs `{}`", type_name::<M>());
         members
     }
 }
@@ -118,9 +105,7 @@ async fn request_all<M: RawStateMachine, T, E>(
 ) -> Option<Vec<(u64, T)>> {
     let results = join_all(replicas.iter().map(request)).await;
     let results = replicas.iter().zip(results);
-    results
-        .map(|(replica, result)| Some((replica.id().0, result.ok()?)))
-        .collect()
+    results.map(|(replica, result)| Some((replica.id().0, result.ok()?))).collect()
 }
 
 /// Describes the progress of a replica, and anything that prevents it.
@@ -134,10 +119,6 @@ fn describe<M: RawStateMachine>(replica: &Replica<M>) -> String {
         status.joining.map(|error| error.to_string()),
         status.snapshot_error.map(|error| error.to_string()),
     ];
-    let errors: String = errors
-        .iter()
-        .flatten()
-        .map(|error| format!("; {error}"))
-        .collect();
+    let errors: String = errors.iter().flatten().map(|error| format!("; {error}")).collect();
     format!("replica {id} has applied {applied} of {committed} entries{errors}")
 }

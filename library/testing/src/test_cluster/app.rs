@@ -44,10 +44,7 @@ impl<M: RawStateMachine> App<M> {
     pub fn with(
         start: impl Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError> + 'static,
     ) -> Self {
-        Self {
-            start: Rc::new(start),
-            tasks: Vec::new(),
-        }
+        Self { start: Rc::new(start), tasks: Vec::new() }
     }
 
     /// Adds a task that runs in each replica's process, such as a leader-only job.
@@ -58,8 +55,7 @@ impl<M: RawStateMachine> App<M> {
         mut self,
         task: impl Fn(Replica<M>) -> F + 'static,
     ) -> Self {
-        self.tasks
-            .push(Rc::new(move |replica| task(replica).boxed_local()));
+        self.tasks.push(Rc::new(move |replica| task(replica).boxed_local()));
         self
     }
 
@@ -72,18 +68,12 @@ impl<M: RawStateMachine> App<M> {
     }
 
     pub(super) fn tasks(&self, replica: &Replica<M>) -> Vec<LocalBoxFuture<'static, ()>> {
-        self.tasks
-            .iter()
-            .map(|task| task(replica.clone()))
-            .collect()
+        self.tasks.iter().map(|task| task(replica.clone())).collect()
     }
 }
 
 impl<M: RawStateMachine> Clone for App<M> {
     fn clone(&self) -> Self {
-        Self {
-            start: self.start.clone(),
-            tasks: self.tasks.clone(),
-        }
+        Self { start: self.start.clone(), tasks: self.tasks.clone() }
     }
 }

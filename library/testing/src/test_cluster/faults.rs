@@ -43,11 +43,7 @@ impl<M: RawStateMachine> TestCluster<M> {
 
     async fn run_episode(&self) {
         self.sleep_up_to(2_000).await;
-        let was_up: Vec<_> = self
-            .ids()
-            .into_iter()
-            .filter(|id| self.is_up(*id))
-            .collect();
+        let was_up: Vec<_> = self.ids().into_iter().filter(|id| self.is_up(*id)).collect();
         if was_up.is_empty() {
             return;
         }

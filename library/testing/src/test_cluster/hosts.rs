@@ -135,9 +135,7 @@ impl Hosts {
     }
 
     fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
-        let builder = Replica::builder(id)
-            .data_dir(LOG_DIR)
-            .state_dir(self.state_dir(id));
+        let builder = Replica::builder(id).data_dir(LOG_DIR).state_dir(self.state_dir(id));
         if id <= self.size {
             builder.members((1..=self.size).map(|id| (id, address(id))))
         } else {
@@ -165,11 +163,7 @@ impl Hosts {
     }
 
     pub(super) fn transport(&self, host: u64) -> Transport {
-        Transport {
-            shared: self.shared.clone(),
-            host,
-            number: None,
-        }
+        Transport { shared: self.shared.clone(), host, number: None }
     }
 
     pub(super) fn add(&self, id: u64) {
@@ -193,9 +187,8 @@ impl Hosts {
             self.shared.report_crash(id);
         }
         for process in processes {
-            let mut process = process
-                .try_borrow_mut()
-                .expect("a task should not crash its own host");
+            let mut process =
+                process.try_borrow_mut().expect("a task should not crash its own host");
             process.interrupt(&disk);
         }
         drop(running);
@@ -281,9 +274,7 @@ impl Hosts {
     fn active_processes(&self) -> Vec<Weak<RefCell<Process>>> {
         let hosts = self.hosts.borrow();
         let active = hosts.values().filter(|host| !host.is_paused);
-        active
-            .flat_map(|host| host.processes.iter().map(Rc::downgrade))
-            .collect()
+        active.flat_map(|host| host.processes.iter().map(Rc::downgrade)).collect()
     }
 }
 

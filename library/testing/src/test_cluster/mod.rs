@@ -89,11 +89,8 @@ impl<M: RawStateMachine> TestCluster<M> {
     pub async fn any(&self) -> Replica<M> {
         loop {
             self.tick().await;
-            let replicas: Vec<_> = self
-                .ids()
-                .into_iter()
-                .filter_map(|id| self.try_replica(id))
-                .collect();
+            let replicas: Vec<_> =
+                self.ids().into_iter().filter_map(|id| self.try_replica(id)).collect();
             if !replicas.is_empty() {
                 return self.hosts.shared.lock().random.pick(&replicas);
             }
@@ -143,10 +140,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     }
 
     fn current_leader(&self) -> Option<u64> {
-        let awake = self
-            .ids()
-            .into_iter()
-            .filter(|id| !self.hosts.get(*id).is_paused);
+        let awake = self.ids().into_iter().filter(|id| !self.hosts.get(*id).is_paused);
         let statuses: Vec<_> = awake.filter_map(|id| self.hosts.status(id)).collect();
         let has_majority = |leader: &&Status| {
             let cut = &self.hosts.shared.lock().network.cut;
@@ -158,16 +152,10 @@ impl<M: RawStateMachine> TestCluster<M> {
                     && status.stopped.is_none()
                     && (from == to || !is_cut)
             };
-            let supports = |id| {
-                statuses
-                    .iter()
-                    .any(|status| status.id == id && follows(status))
-            };
+            let supports = |id| statuses.iter().any(|status| status.id == id && follows(status));
             leader.membership().has_quorum(supports)
         };
-        let mut leaders = statuses
-            .iter()
-            .filter(|status| status.state == State::Leader);
+        let mut leaders = statuses.iter().filter(|status| status.state == State::Leader);
         leaders.find(has_majority).map(|leader| leader.id.0)
     }
 }

@@ -45,12 +45,7 @@ littleraft_core::impl_debug!(Test<M: RawStateMachine> { replicas, seeds, time_li
 impl<M: RawStateMachine> Test<M> {
     /// Creates a test in which each host runs `app`.
     pub fn new(app: App<M>) -> Self {
-        Self {
-            app,
-            replicas: 3,
-            seeds: 1..=1,
-            time_limit: Duration::from_secs(600),
-        }
+        Self { app, replicas: 3, seeds: 1..=1, time_limit: Duration::from_secs(600) }
     }
 
     /// Sets the number of initial members. Defaults to 3.
@@ -160,11 +155,7 @@ struct Run {
 
 impl Run {
     fn new(seed: u64, replicas: u64) -> Self {
-        Self {
-            seed,
-            hosts: Hosts::new(seed, replicas),
-            _guard: VirtualTimeGuard::enter(),
-        }
+        Self { seed, hosts: Hosts::new(seed, replicas), _guard: VirtualTimeGuard::enter() }
     }
 
     fn report(&self, panic: &dyn Any) -> String {
@@ -173,12 +164,7 @@ impl Run {
         let seed = self.seed;
         let shared = &self.hosts.shared;
         let events = Vec::from(shared.lock().history.clone()).join("\n");
-        let hosts: Vec<String> = self
-            .hosts
-            .ids()
-            .into_iter()
-            .map(|id| self.describe(id))
-            .collect();
+        let hosts: Vec<String> = self.hosts.ids().into_iter().map(|id| self.describe(id)).collect();
         let hosts = hosts.join("\n");
         format!(
             "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\n\
@@ -192,10 +178,7 @@ impl Run {
         let state = match self.hosts.status(id) {
             None if self.hosts.get(id).restart.is_none() => "runs no `App`".into(),
             None => "is down".into(),
-            Some(Status {
-                stopped: Some(reason),
-                ..
-            }) => format!("has stopped: {reason}"),
+            Some(Status { stopped: Some(reason), .. }) => format!("has stopped: {reason}"),
             Some(_) if self.hosts.get(id).is_paused => "is paused".into(),
             Some(status) => format!("is up, and has applied {} entries", status.applied),
         };

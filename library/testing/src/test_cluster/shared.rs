@@ -104,11 +104,7 @@ impl Shared {
         while let Some(next) = state.in_flight.first_entry()
             && next.key().0 <= now
         {
-            let InFlight {
-                from,
-                inbox,
-                message,
-            } = next.remove();
+            let InFlight { from, inbox, message } = next.remove();
             if let Some((to, inbox)) = state.inboxes.get(&inbox)
                 && !state.network.cut.contains(&(from, *to))
             {
@@ -186,14 +182,7 @@ impl Cluster for Transport {
         let latency = state.random.between(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS);
         let arrival = self.shared.now() + delay + latency;
         let key = (state.network.keep_order(link, arrival), state.next_number());
-        state.in_flight.insert(
-            key,
-            InFlight {
-                from: self.host,
-                inbox,
-                message,
-            },
-        );
+        state.in_flight.insert(key, InFlight { from: self.host, inbox, message });
         self.shared.driver.wake();
     }
 

@@ -30,13 +30,7 @@ async fn charge(uses_session: bool) {
                     ProposeOptions::new()
                 }
             };
-            while cluster
-                .any()
-                .await
-                .propose_with(1, options())
-                .await
-                .is_err()
-            {
+            while cluster.any().await.propose_with(1, options()).await.is_err() {
                 sleep(PAUSE).await;
             }
             session.acknowledge(id);
@@ -65,15 +59,9 @@ async fn read_after_write(is_linearizable: bool) {
             let seen = if is_linearizable {
                 replica.read(|counter| counter.0).await
             } else {
-                replica
-                    .read_stale(|counter| counter.0)
-                    .await
-                    .map(|read| read.value)
+                replica.read_stale(|counter| counter.0).await.map(|read| read.value)
             };
-            assert!(
-                seen.unwrap_or(acknowledged) >= acknowledged,
-                "missed a write"
-            );
+            assert!(seen.unwrap_or(acknowledged) >= acknowledged, "missed a write");
         }
     });
     test.await;
@@ -115,14 +103,9 @@ async fn run_leader_task(is_fenced: bool) {
     let test = with_seeds(Test::new(app)).run(async |cluster| {
         cluster.inject_faults();
         sleep(Duration::from_secs(30)).await;
-        let numbers = cluster
-            .assert_agreement(|invoices| invoices.0.clone())
-            .await;
+        let numbers = cluster.assert_agreement(|invoices| invoices.0.clone()).await;
         assert!(!numbers.is_empty());
-        assert!(
-            numbers.iter().copied().eq(0..numbers.len()),
-            "duplicate invoice"
-        );
+        assert!(numbers.iter().copied().eq(0..numbers.len()), "duplicate invoice");
     });
     test.await;
 }
@@ -186,9 +169,7 @@ async fn cache_is_not_rebuilt_after_a_snapshot() {
 async fn incompatible_upgrade_cannot_read_the_snapshot() {
     let test = Test::new(App::new(Counter::default)).run(async |cluster| {
         write(&cluster).await;
-        cluster
-            .start(1, &App::new(Cached::<true>::default))
-            .unwrap();
+        cluster.start(1, &App::new(Cached::<true>::default)).unwrap();
     });
     assert_fails(test, "cannot decode the snapshot").await;
 }

@@ -25,10 +25,7 @@ async fn handle_of_a_crashed_host_is_stopped() {
         sleep(SECOND / 10).await;
         cluster.crash(id);
         assert!(!cluster.is_up(id));
-        assert_eq!(
-            sent.await,
-            Err(ProposeError::Unknown(UnknownCause::Stopped))
-        );
+        assert_eq!(sent.await, Err(ProposeError::Unknown(UnknownCause::Stopped)));
         assert_eq!(replica.propose(1).await, Err(Unavailable::Stopped.into()));
         assert!(lost.is_ready() && replica.status().stopped.is_some());
         assert_eq!(replica.stop().await, Ok(()));
@@ -46,11 +43,7 @@ async fn crash_loses_only_unsynced_data() {
             let mut bytes = [0; 1024];
             file.read_at(&mut bytes, 0).unwrap();
             assert_eq!(bytes[..512], [1; 512]);
-            let count = if bytes[512..] == [2; 512] {
-                &counts.0
-            } else {
-                &counts.1
-            };
+            let count = if bytes[512..] == [2; 512] { &counts.0 } else { &counts.1 };
             count.set(count.get() + 1);
         } else {
             disk.replace_file("/own/file".as_ref(), &[1; 512]).unwrap();
@@ -160,11 +153,7 @@ async fn wiped_host_receives_a_snapshot_and_votes_again() {
         cluster.restart(3).unwrap();
         assert_eq!(cluster.replica(3).status().last_index, 0);
         assert_eq!(cluster.assert_agreement(|counter| counter.0).await, 100);
-        cluster
-            .replica(3)
-            .status_when(|status| status.is_voter)
-            .await
-            .unwrap();
+        cluster.replica(3).status_when(|status| status.is_voter).await.unwrap();
     });
     test.await;
 }
@@ -206,14 +195,8 @@ async fn new_host_joins_and_removed_member_is_skipped() {
         cluster.replica(1).propose(5).await.unwrap();
         let new = cluster.start(4, &App::new(Counter::default)).unwrap();
         new.status_when(|status| status.is_voter).await.unwrap();
-        new.change_members(MemberChange::new().remove(2))
-            .await
-            .unwrap();
-        cluster
-            .replica(2)
-            .status_when(|status| status.stopped.is_some())
-            .await
-            .unwrap();
+        new.change_members(MemberChange::new().remove(2)).await.unwrap();
+        cluster.replica(2).status_when(|status| status.stopped.is_some()).await.unwrap();
         assert_eq!(cluster.assert_agreement(|counter| counter.0).await, 5);
     });
     test.await;

@@ -39,35 +39,23 @@ async fn replica_on_real_sockets_is_rejected() {
 #[tokio::test(start_paused = true)]
 async fn other_transport_is_rejected() {
     let app = App::with(|builder, _| {
-        builder
-            .cluster(MemoryCluster::new().link(1))
-            .start(Counter::default)
+        builder.cluster(MemoryCluster::new().link(1)).start(Counter::default)
     });
-    assert_fails(
-        Test::new(app).run(async |_| {}),
-        "does not use the simulated network",
-    )
-    .await;
+    assert_fails(Test::new(app).run(async |_| {}), "does not use the simulated network").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn wait_for_a_real_socket_ends_at_the_time_limit() {
-    let test = counters()
-        .time_limit(Duration::from_secs(10))
-        .run(async |_| {
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-            drop(listener.accept().await);
-        });
+    let test = counters().time_limit(Duration::from_secs(10)).run(async |_| {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        drop(listener.accept().await);
+    });
     assert_fails(test, "a real socket").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn unknown_and_crashed_hosts_are_named() {
-    assert_fails(
-        counters().run(async |cluster| cluster.isolate(4)),
-        "has no host 4",
-    )
-    .await;
+    assert_fails(counters().run(async |cluster| cluster.isolate(4)), "has no host 4").await;
     let test = counters().run(async |cluster| {
         cluster.crash(2);
         cluster.replica(2);
@@ -80,11 +68,8 @@ async fn panic_of_a_task_fails_the_test() {
     let app = App::new(Counter::default).task(async |replica| {
         assert_ne!(replica.propose(1).await, Ok(3), "third proposal");
     });
-    assert_fails(
-        Test::new(app).run(async |_| std::future::pending().await),
-        "third proposal",
-    )
-    .await;
+    assert_fails(Test::new(app).run(async |_| std::future::pending().await), "third proposal")
+        .await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,10 +50,7 @@ async fn another_process_replays_a_seed() {
             .output()
             .unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
-        assert!(
-            output.contains(&format!("traces: [{expected}]")),
-            "{output}"
-        );
+        assert!(output.contains(&format!("traces: [{expected}]")), "{output}");
     }
 }
 

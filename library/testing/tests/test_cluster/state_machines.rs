@@ -39,8 +39,7 @@ impl StateMachine for Bank {
 
     fn apply(&mut self, (account, amount): (u64, u64), context: &Context) -> Self::Response {
         *self.accounts.entry(account).or_default() += amount;
-        self.holds
-            .insert(account, context.time + Duration::from_millis(300));
+        self.holds.insert(account, context.time + Duration::from_millis(300));
         match self.bug {
             Bug::None => {}
             Bug::IterationOrder => *self.accounts.values_mut().next().unwrap() += 1,
@@ -68,10 +67,7 @@ impl StateMachine for Bank {
 }
 
 async fn run(bug: Bug) {
-    let app = App::new(move || Bank {
-        bug,
-        ..Bank::default()
-    });
+    let app = App::new(move || Bank { bug, ..Bank::default() });
     let test = Test::new(app).seeds(1..=10).run(async |cluster| {
         cluster.inject_faults();
         for _ in 0..100 {

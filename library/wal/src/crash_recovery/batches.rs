@@ -58,10 +58,7 @@ impl<'a> Batches<'a> {
     ) -> Self {
         Self {
             window: Window::new(segment),
-            owner: Owner {
-                directory_id,
-                segment: segment.number,
-            },
+            owner: Owner { directory_id, segment: segment.number },
             chain,
             offset: FIRST_BATCH,
             recorded_end,
@@ -109,11 +106,7 @@ impl<'a> Batches<'a> {
         start: u64,
         search_from: u64,
     ) -> Result<Option<Torn>, Error> {
-        let mut evidence = Evidence {
-            location,
-            later_batch: None,
-            header: Header::Absent,
-        };
+        let mut evidence = Evidence { location, later_batch: None, header: Header::Absent };
         // Stop reading once corruption is proven, so that an I/O error cannot hide it.
         if !evidence.is_conclusive() {
             let later = self.find_later_batch(search_from)?;
@@ -125,10 +118,9 @@ impl<'a> Batches<'a> {
         let segment = self.window.segment;
         match evidence.verdict() {
             Verdict::Unused => Ok(None),
-            Verdict::Torn => Ok(Some(Torn {
-                file: segment.file.path().to_path_buf(),
-                offset: start,
-            })),
+            Verdict::Torn => {
+                Ok(Some(Torn { file: segment.file.path().to_path_buf(), offset: start }))
+            }
             Verdict::Corrupt(proof) => Err(segment.corruption(start, proof.to_string()).into()),
         }
     }
@@ -224,11 +216,7 @@ struct Window<'a> {
 
 impl<'a> Window<'a> {
     fn new(segment: &'a Segment) -> Self {
-        Self {
-            segment,
-            start: 0,
-            bytes: Vec::new(),
-        }
+        Self { segment, start: 0, bytes: Vec::new() }
     }
 
     fn header_at(&mut self, offset: u64) -> Result<&[u8], IoError> {

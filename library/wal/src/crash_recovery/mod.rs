@@ -40,10 +40,7 @@ impl fmt::Display for Torn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, offset } = self;
         let file = file.display();
-        write!(
-            f,
-            "truncated a torn write at byte {offset} of {file}; it was never acknowledged"
-        )
+        write!(f, "truncated a torn write at byte {offset} of {file}; it was never acknowledged")
     }
 }
 
@@ -96,10 +93,7 @@ pub(crate) fn intact_suffix(
     listed: SegmentList,
     empty: &Suffix,
 ) -> Result<Option<(Identity, Suffix)>, Error> {
-    let start = LogOffset {
-        segment: listed.first,
-        offset: 0,
-    };
+    let start = LogOffset { segment: listed.first, offset: 0 };
     let mut from = start;
     while from.segment <= listed.last {
         let mut scan = Scan {
@@ -107,10 +101,7 @@ pub(crate) fn intact_suffix(
             suffix: Some(empty.clone()),
             ..Scan::new(directory_id)
         };
-        let rest = SegmentList {
-            first: from.segment,
-            ..listed
-        };
+        let rest = SegmentList { first: from.segment, ..listed };
         let Corruption { file, offset, .. } = match scan.read_segments(dir, rest) {
             Ok(_) if from == start => break,
             Ok(found) => return Ok(scan.suffix.map(|suffix| (found.identity, suffix))),
@@ -123,15 +114,9 @@ pub(crate) fn intact_suffix(
         let found = LogOffset { segment, offset };
         // Corruption at offset zero concerns the whole segment.
         from = if offset > 0 && found >= from {
-            LogOffset {
-                offset: offset + 1,
-                ..found
-            }
+            LogOffset { offset: offset + 1, ..found }
         } else {
-            LogOffset {
-                segment: segment + 1,
-                offset: 0,
-            }
+            LogOffset { segment: segment + 1, offset: 0 }
         };
     }
     Ok(None)
@@ -151,10 +136,7 @@ struct Scan {
 
 impl Scan {
     fn new(directory_id: u64) -> Self {
-        Self {
-            directory_id,
-            ..Self::default()
-        }
+        Self { directory_id, ..Self::default() }
     }
 
     fn read_segments(&mut self, dir: Dir<'_>, listed: SegmentList) -> Result<ScanResult, Error> {
@@ -204,10 +186,7 @@ impl Scan {
             check_length(spare, spare.bytes, listed.last_bytes)?;
         }
         let newest_batch = batch.written_range();
-        let end = LogOffset {
-            segment: active.number,
-            offset: newest_batch.end,
-        };
+        let end = LogOffset { segment: active.number, offset: newest_batch.end };
         check_checkpoint(dir, end, listed.synced)?;
         self.check_log(&active)?;
         Ok(ScanResult {
@@ -343,19 +322,12 @@ fn open_segment(
     let name = segment_name(number);
     let Some(file) = if_exists(dir.open_file(&name))? else {
         let manifest = dir.join(manifest::NAME);
-        let reason = format!(
-            "the segment is missing, but {} lists it",
-            manifest.display()
-        );
+        let reason = format!("the segment is missing, but {} lists it", manifest.display());
         return Err(Corruption::new(dir.join(&name), 0, reason).into());
     };
     let bytes = file.length()?;
     let header = read_header(&file, number, directory_id)?;
-    let segment = Arc::new(Segment {
-        number,
-        file,
-        bytes,
-    });
+    let segment = Arc::new(Segment { number, file, bytes });
     Ok((segment, header))
 }
 

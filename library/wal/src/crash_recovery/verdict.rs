@@ -93,10 +93,9 @@ impl fmt::Display for Proof {
             Self::LogCreated => {
                 f.write_str("the first batch is invalid, but was synced when the log was created")
             }
-            Self::LaterBatch(offset) => write!(
-                f,
-                "the batch is invalid, but was synced before the batch at byte {offset}"
-            ),
+            Self::LaterBatch(offset) => {
+                write!(f, "the batch is invalid, but was synced before the batch at byte {offset}")
+            }
             Self::BatchInSpare(offset) => write!(
                 f,
                 "the start of the segment is invalid, but was synced before the batch at byte \
@@ -143,11 +142,7 @@ mod tests {
         ];
         for (location, later_batch, headers, expected) in table {
             for &header in headers {
-                let evidence = Evidence {
-                    location,
-                    later_batch,
-                    header,
-                };
+                let evidence = Evidence { location, later_batch, header };
                 assert_eq!(evidence.verdict(), expected, "{evidence:?}");
             }
         }

@@ -104,7 +104,7 @@ impl SnapshotReader {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let path = self.file.path();
                     return Err(
-                        Corruption::new(path, self.content_offset, "checksum mismatch").into(),
+                        Corruption::new(path, self.content_offset, "checksum mismatch").into()
                     );
                 }
                 Err(source) => {
@@ -123,9 +123,7 @@ impl Read for SnapshotReader {
         let remaining = self.length.saturating_sub(self.offset);
         let wanted = (buffer.len() as u64).min(remaining) as usize;
         let buffer = &mut buffer[..wanted];
-        let count = self
-            .file
-            .read_at(buffer, self.content_offset + self.offset)?;
+        let count = self.file.read_at(buffer, self.content_offset + self.offset)?;
         if self.checksummed_bytes == self.offset {
             self.running_checksum = crc32c::crc32c_append(self.running_checksum, &buffer[..count]);
             self.checksummed_bytes += count as u64;
@@ -151,10 +149,7 @@ impl Seek for SnapshotReader {
         };
         let offset = offset.filter(|offset| *offset <= self.length);
         let offset = offset.ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "seek position is outside the snapshot",
-            )
+            io::Error::new(io::ErrorKind::InvalidInput, "seek position is outside the snapshot")
         })?;
         match offset {
             0 => self.rewind(),

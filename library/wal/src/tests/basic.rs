@@ -15,12 +15,7 @@ fn new_directory_is_empty_and_reopening_restores_writes() {
     let (mut wal, recovered) = open(&disk).expect("opens");
     assert_eq!(recovered.identity, identity());
     assert_eq!(recovered.restored, Restored::default());
-    let writes = [
-        write(1, 3, 1),
-        write(4, 2, 2),
-        write(3, 1, 3),
-        write_with_base(2, 1),
-    ];
+    let writes = [write(1, 3, 1), write(4, 2, 2), write(3, 1, 3), write_with_base(2, 1)];
     for write in &writes {
         wal.append(&[write]).expect("appends");
     }
@@ -35,10 +30,7 @@ fn new_directory_is_empty_and_reopening_restores_writes() {
 #[test]
 fn last_entry_is_restored_even_if_it_exceeds_the_limit() {
     let disk = Arc::new(TestDisk::default());
-    let options = Options {
-        tail_bytes: 0,
-        ..small()
-    };
+    let options = Options { tail_bytes: 0, ..small() };
     let open = || Wal::open(disk.clone(), Path::new(DIR), options, &identity()).expect("opens");
     let (mut wal, _) = open();
     wal.append(&[&write(1, 3, 1)]).expect("appends");
@@ -74,10 +66,7 @@ fn log_survives_many_segments_and_restarts() {
         }
         let expected = model(&writes);
         let first = expected.base.position.index + 1;
-        let read = wal
-            .reader()
-            .read(first, u64::MAX, usize::MAX)
-            .expect("reads");
+        let read = wal.reader().read(first, u64::MAX, usize::MAX).expect("reads");
         assert_eq!(read, expected.tail);
     }
 }
@@ -105,8 +94,5 @@ fn base_at_index_zero_survives_restarts_and_new_segments() {
         assert_eq!(recovered.restored.base.membership.members.len(), 1);
     }
     let first = Path::new(DIR).join("0000000000000001.wal");
-    assert!(
-        !disk.paths().contains(&first),
-        "the first segment should have been dropped"
-    );
+    assert!(!disk.paths().contains(&first), "the first segment should have been dropped");
 }

@@ -43,10 +43,7 @@ fn closed_log() -> (Arc<TestDisk>, Restored) {
         writes.push(write);
     }
     wal.checkpoint().unwrap();
-    writes.push(Write {
-        base: write_with_base(APPLIED, 1).base,
-        ..write(40, 0, 3)
-    });
+    writes.push(Write { base: write_with_base(APPLIED, 1).base, ..write(40, 0, 3) });
     (disk.after_kill(), model(&writes))
 }
 
@@ -60,22 +57,14 @@ fn vote_and_later_entries_are_never_lost() {
     let (intact, expected) = closed_log();
     let mut dropped = 0;
     let mut rejected = 0;
-    for path in intact
-        .paths()
-        .iter()
-        .filter(|path| path.extension() == Some("wal".as_ref()))
-    {
+    for path in intact.paths().iter().filter(|path| path.extension() == Some("wal".as_ref())) {
         for offset in (0..intact.bytes(path).len()).step_by(3) {
             let disk = intact.after_kill();
             flip(&disk, &segment(1), 200);
             flip(&disk, path, offset);
             if compact(&disk, APPLIED, 1).unwrap() {
                 dropped += 1;
-                assert_eq!(
-                    open(&disk).unwrap().1.restored,
-                    expected,
-                    "{path:?} at {offset}"
-                );
+                assert_eq!(open(&disk).unwrap().1.restored, expected, "{path:?} at {offset}");
             } else {
                 rejected += 1;
                 assert_ne!(*path, segment(1), "byte {offset} precedes the state");
@@ -106,11 +95,7 @@ fn interrupted_compaction_is_repeated() {
         let is_complete = compact(&disk, APPLIED, 1).is_ok();
         let disk = disk.after_tear(bytes);
         compact(&disk, APPLIED, 1).unwrap();
-        assert_eq!(
-            open(&disk).unwrap().1.restored,
-            expected,
-            "after {bytes} bytes"
-        );
+        assert_eq!(open(&disk).unwrap().1.restored, expected, "after {bytes} bytes");
         if is_complete {
             break;
         }
@@ -120,10 +105,7 @@ fn interrupted_compaction_is_repeated() {
 #[test]
 fn identity_of_the_newest_batch_is_kept() {
     let (disk, mut wal, _) = log_of(14);
-    let recovered = Identity {
-        cluster: 0xc2,
-        ..identity()
-    };
+    let recovered = Identity { cluster: 0xc2, ..identity() };
     wal.set_identity(&recovered, &[&write(43, 1, 2)]).unwrap();
     let disk = disk.after_kill();
     flip(&disk, &segment(1), 200);

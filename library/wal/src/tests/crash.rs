@@ -211,8 +211,7 @@ fn sector_loss_before_torn_tail_is_detected_or_harmless() {
     let writes = [write(1, 3, 1), write(4, 3, 1)];
     let (disk, mut wal) = log_with(&writes);
     disk.cut_power_after(100);
-    wal.append(&[&write(7, 3, 1)])
-        .expect_err("power loss should fail the append");
+    wal.append(&[&write(7, 3, 1)]).expect_err("power loss should fail the append");
     drop(wal);
     let disk = disk.after_kill();
     let (wal, recovered) = open(&disk).expect("opens");
@@ -229,12 +228,7 @@ fn corruption_before_checkpoint_loses_at_most_the_last_append() {
     let (disk, wal) = log_with(&writes);
     drop(wal);
     let without_last = model(&writes[..writes.len() - 1]);
-    corrupt_each_location(
-        &disk.after_power_cut(),
-        BYTE,
-        &model(&writes),
-        Some(&without_last),
-    );
+    corrupt_each_location(&disk.after_power_cut(), BYTE, &model(&writes), Some(&without_last));
 }
 
 #[test]
@@ -248,9 +242,7 @@ fn missing_file_is_reported_as_corruption() {
         }
         let image = disk.after_kill();
         image.lose_file(&path);
-        let error = open(&image)
-            .map(drop)
-            .expect_err("missing file should be detected");
+        let error = open(&image).map(drop).expect_err("missing file should be detected");
         assert!(matches!(error, Error::Corrupt(_)), "{error}");
         assert!(error.to_string().contains("missing"), "{error}");
     }
@@ -261,16 +253,11 @@ fn torn_tail_is_reported_and_never_overwritten() {
     let writes = [write(1, 3, 1)];
     let (disk, mut wal) = log_with(&writes);
     disk.cut_power_after(100);
-    wal.append(&[&write(4, 3, 1)])
-        .expect_err("power loss should fail the append");
+    wal.append(&[&write(4, 3, 1)]).expect_err("power loss should fail the append");
     drop(wal);
     let disk = disk.after_kill();
     let (mut wal, recovered) = open(&disk).expect("opens");
-    let torn = recovered
-        .torn
-        .as_ref()
-        .expect("torn write should be reported")
-        .to_string();
+    let torn = recovered.torn.as_ref().expect("torn write should be reported").to_string();
     assert!(torn.contains("never acknowledged"), "{torn}");
     assert_eq!(recovered.restored, model(&writes));
     disk.take_ops();
@@ -311,9 +298,7 @@ fn manifest_missing_a_used_segment_is_corruption() {
     let mut bytes = disk.bytes(&path);
     bytes[4096..].fill(0);
     disk.set_bytes(&path, bytes);
-    let error = open(&disk)
-        .map(drop)
-        .expect_err("manifest should be rejected");
+    let error = open(&disk).map(drop).expect_err("manifest should be rejected");
     let text = error.to_string();
     assert!(text.contains("manifest is corrupt"), "{text}");
     assert!(text.contains("0000000000000002.wal"), "{text}");
@@ -338,11 +323,7 @@ fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
     let one = diverge(&[write(2, 1, 1)]);
     let other = diverge(&[write(2, 1, 2), write(3, 1, 2)]);
     let mut spliced = one.bytes(&path);
-    let end = spliced
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .expect("segment should contain data")
-        + 1;
+    let end = spliced.iter().rposition(|byte| *byte != 0).expect("segment should contain data") + 1;
     let end = end.next_multiple_of(ALIGNMENT);
     spliced[end..].copy_from_slice(&other.bytes(&path)[end..]);
     one.set_bytes(&path, spliced);

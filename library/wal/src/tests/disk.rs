@@ -36,11 +36,7 @@ struct Content {
 
 impl Content {
     fn durable(bytes: Vec<u8>) -> Self {
-        Self {
-            live: bytes.clone(),
-            durable: bytes,
-            lost_pages: BTreeSet::new(),
-        }
+        Self { live: bytes.clone(), durable: bytes, lost_pages: BTreeSet::new() }
     }
 
     fn write(&mut self, bytes: &[u8], offset: usize) {
@@ -185,11 +181,7 @@ impl TestDisk {
     }
 
     fn file(&self, id: usize, path: &Path) -> Arc<dyn DiskFile> {
-        Arc::new(TestFile {
-            disk: self.clone(),
-            id,
-            path: path.to_path_buf(),
-        })
+        Arc::new(TestFile { disk: self.clone(), id, path: path.to_path_buf() })
     }
 
     pub(super) fn used(&self) -> u64 {
@@ -257,9 +249,7 @@ impl State {
 
     fn take_descriptor(&mut self) -> io::Result<()> {
         match &mut self.descriptors {
-            Some(0) => Err(io::Error::from_raw_os_error(
-                crate::platform::OUT_OF_FILES[0],
-            )),
+            Some(0) => Err(io::Error::from_raw_os_error(crate::platform::OUT_OF_FILES[0])),
             Some(remaining) => {
                 *remaining -= 1;
                 Ok(())
@@ -275,11 +265,7 @@ impl State {
 
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
         let growth = length.saturating_sub(self.contents[id].live.len()) as u64;
-        if growth > 0
-            && self
-                .capacity
-                .is_some_and(|capacity| self.used() + growth > capacity)
-        {
+        if growth > 0 && self.capacity.is_some_and(|capacity| self.used() + growth > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let live = &mut self.contents[id].live;
@@ -333,10 +319,7 @@ impl Disk for TestDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let state = self.state.lock();
-        let inside = state
-            .live
-            .keys()
-            .filter_map(|path| path.strip_prefix(dir).ok());
+        let inside = state.live.keys().filter_map(|path| path.strip_prefix(dir).ok());
         let names = inside.filter_map(|path| path.iter().next()?.to_str());
         let names: BTreeSet<String> = names.map(String::from).collect();
         Ok(names.into_iter().collect())
@@ -370,10 +353,7 @@ impl Disk for TestDisk {
         if !self.state.lock().locks.insert(path.to_path_buf()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(TestLock {
-            disk: self.clone(),
-            path: path.to_path_buf(),
-        }))
+        Ok(Box::new(TestLock { disk: self.clone(), path: path.to_path_buf() }))
     }
 }
 
@@ -381,12 +361,8 @@ impl DiskFile for TestFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state.lock();
         state.begin_operation(Op::Write(self.path.clone(), offset, bytes.len()))?;
-        let remaining = state
-            .cut_at
-            .map_or(u64::MAX, |cut_at| cut_at - state.written);
-        let count = bytes
-            .len()
-            .min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        let remaining = state.cut_at.map_or(u64::MAX, |cut_at| cut_at - state.written);
+        let count = bytes.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
         let offset = offset as usize;
         state.grow(self.id, offset + count)?;
         state.contents[self.id].write(&bytes[..count], offset);

@@ -52,11 +52,7 @@ fn failed_write_or_fsync_closes_the_log() {
         }
         assert!(matches!(wal.checkpoint(), Err(Error::Closed { .. })));
         assert!(matches!(wal.maintenance(), Err(Error::Closed { .. })));
-        assert_eq!(
-            disk.take_ops(),
-            [],
-            "there should be no I/O after the failed {operation}"
-        );
+        assert_eq!(disk.take_ops(), [], "there should be no I/O after the failed {operation}");
     }
 }
 
@@ -66,17 +62,13 @@ fn startup_syncs_data_left_by_a_killed_process() {
     let (mut wal, _) = open(&disk).expect("opens");
     disk.take_ops();
     disk.fail_op(1, io::ErrorKind::Other);
-    wal.append(&[&write(1, 1, 1)])
-        .expect_err("fsync should fail");
+    wal.append(&[&write(1, 1, 1)]).expect_err("fsync should fail");
     drop(wal);
     // The write is still in the page cache, but never reached the disk.
     let (_wal, recovered) = open(&disk).expect("opens");
     assert_eq!(recovered.restored.last, 1);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
-    assert_eq!(
-        recovered.restored.last, 1,
-        "recovered state should be durable"
-    );
+    assert_eq!(recovered.restored.last, 1, "recovered state should be durable");
 }
 
 /// After a failed operation on the log, the manifest or the next segment, the page cache may
@@ -114,10 +106,7 @@ fn startup_syncs_data_left_by_any_failed_operation() {
             "{failing}: after a power loss, the manifest would list deleted segments"
         );
         let last = recovered.restored.last;
-        assert!(
-            last + 1 >= index,
-            "{failing}: an acknowledged entry was lost"
-        );
+        assert!(last + 1 >= index, "{failing}: an acknowledged entry was lost");
         for index in last + 1..last + 4 {
             wal.append(&[&write(index, 1, 1)]).expect("appends");
         }
@@ -139,10 +128,7 @@ fn long_retained_log_uses_few_files() {
     for index in 1..=2_000 {
         let entry = entry(index, 1, &[7; 1_000]);
         bytes += entry.bytes();
-        let write = Write {
-            entries: [entry].into(),
-            ..write(index, 0, 1)
-        };
+        let write = Write { entries: [entry].into(), ..write(index, 0, 1) };
         wal.append(&[&write]).expect("appends");
         wal.maintenance().expect("maintains");
     }
@@ -158,10 +144,8 @@ fn long_retained_log_uses_few_files() {
 }
 
 fn has_recycled_files(disk: &TestDisk) -> bool {
-    let is_recycled = |path: &PathBuf| {
-        path.extension()
-            .is_some_and(|extension| extension == "recycled")
-    };
+    let is_recycled =
+        |path: &PathBuf| path.extension().is_some_and(|extension| extension == "recycled");
     disk.paths().iter().any(is_recycled)
 }
 
@@ -220,14 +204,10 @@ fn full_disk_rejects_appends_until_space_is_freed() {
             }
             Err(error) => break error,
         }
-        wal.maintenance()
-            .expect("a full disk should not fail maintenance");
+        wal.maintenance().expect("a full disk should not fail maintenance");
     };
     assert!(matches!(rejected, Error::NoSpace { .. }), "{rejected}");
-    assert!(
-        warned,
-        "low space should be reported before an append is rejected"
-    );
+    assert!(warned, "low space should be reported before an append is rejected");
     assert!(wal.maintenance().expect("maintains").low_space);
     let next = write(writes.len() as u64 + 1, 1, 1);
     wal.append(&[&next]).expect_err("disk should still be full");
@@ -259,8 +239,7 @@ fn descriptor_exhaustion_rejects_appends_temporarily() {
                     Ok(_) => writes.push(next),
                     Err(error) => break error,
                 }
-                wal.maintenance()
-                    .expect("too many open files should not fail maintenance");
+                wal.maintenance().expect("too many open files should not fail maintenance");
             };
             assert!(matches!(rejected, Error::NoSpace { .. }), "{rejected}");
             let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
@@ -292,8 +271,7 @@ fn vote_and_base_survive_compaction() {
     };
     wal.append(&[&vote]).expect("appends");
     disk.cut_power_after(100);
-    wal.append(&[&write(60, 3, 42)])
-        .expect_err("power loss should fail the append");
+    wal.append(&[&write(60, 3, 42)]).expect_err("power loss should fail the append");
     drop(wal);
     // After a torn write, the next batch starts a new segment. Here, that batch has no entries.
     let image = disk.after_kill();
@@ -304,10 +282,7 @@ fn vote_and_base_survive_compaction() {
     drop(wal);
     let logs = image.paths().into_iter();
     let logs = logs.filter(|path| path.extension() == Some("wal".as_ref()));
-    assert!(
-        logs.count() <= 2,
-        "only the active and the spare segment should remain"
-    );
+    assert!(logs.count() <= 2, "only the active and the spare segment should remain");
     let (_, recovered) = open(&image.after_power_cut()).expect("opens");
     assert_eq!(recovered.restored.hard_state, vote.hard_state);
     assert_eq!(recovered.restored.base.position.index, 59);
@@ -318,9 +293,7 @@ fn directory_lock_is_exclusive() {
     let disk = Arc::new(TestDisk::default());
     let (wal, _) = open(&disk).expect("opens");
     let reader = wal.reader();
-    let error = open(&disk)
-        .map(drop)
-        .expect_err("directory should be locked");
+    let error = open(&disk).map(drop).expect_err("directory should be locked");
     assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(wal);
     open(&disk).expect("a reader should not hold the lock");
@@ -335,20 +308,14 @@ fn entry_with_a_bad_checksum_is_rejected() {
     Arc::make_mut(&mut bad.entries)[1].checksum ^= 1;
     let error = wal.append(&[&bad]).expect_err("append should be rejected");
     assert!(matches!(error, Error::BadEntry { index: 2, .. }), "{error}");
-    wal.append(&[&write(1, 2, 1)])
-        .expect("next append should succeed");
+    wal.append(&[&write(1, 2, 1)]).expect("next append should succeed");
 }
 
 #[test]
 fn reads_respect_limits_and_detect_corruption() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
-    let writes = [
-        write(1, 4, 1),
-        write(5, 4, 1),
-        write(3, 5, 2),
-        write_with_base(2, 1),
-    ];
+    let writes = [write(1, 4, 1), write(5, 4, 1), write(3, 5, 2), write_with_base(2, 1)];
     for write in &writes {
         wal.append(&[write]).expect("appends");
     }
@@ -372,9 +339,7 @@ fn reads_respect_limits_and_detect_corruption() {
             disk.set_bytes(&path, corrupt);
         }
     }
-    let error = reader
-        .read(3, 7, 10_000)
-        .expect_err("corruption should be detected");
+    let error = reader.read(3, 7, 10_000).expect_err("corruption should be detected");
     assert!(matches!(error, Error::Corrupt(_)), "{error}");
 }
 
@@ -432,13 +397,8 @@ fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     let mut corrupt = disk.bytes(&active);
     corrupt[HEADER_BYTES + 6] ^= 1;
     disk.set_bytes(&active, corrupt);
-    let error = open(&disk)
-        .map(drop)
-        .expect_err("corruption should be detected");
-    assert!(
-        error.to_string().contains(&*active.to_string_lossy()),
-        "{error}"
-    );
+    let error = open(&disk).map(drop).expect_err("corruption should be detected");
+    assert!(error.to_string().contains(&*active.to_string_lossy()), "{error}");
 }
 
 #[test]
@@ -490,22 +450,13 @@ fn append_beyond_the_limit_is_rejected_without_writing() {
     let (mut wal, _) = open(&disk).expect("opens");
     let payload = vec![5; 32 << 20];
     let first = entry(1, 1, &payload);
-    let entries = (1..=32).map(|index| Entry {
-        position: LogId::new(index, 1),
-        ..first.clone()
-    });
-    let large = Write {
-        entries: entries.collect(),
-        ..write(1, 0, 1)
-    };
+    let entries = (1..=32).map(|index| Entry { position: LogId::new(index, 1), ..first.clone() });
+    let large = Write { entries: entries.collect(), ..write(1, 0, 1) };
     disk.take_ops();
-    let error = wal
-        .append(&[&large])
-        .expect_err("append should be rejected");
+    let error = wal.append(&[&large]).expect_err("append should be rejected");
     assert!(matches!(error, Error::TooLarge { .. }), "{error}");
     assert_eq!(disk.take_ops(), []);
-    wal.append(&[&write(1, 2, 1)])
-        .expect("next append should succeed");
+    wal.append(&[&write(1, 2, 1)]).expect("next append should succeed");
 }
 
 /// Appends entries until the disk is full, and returns the rejected write.
@@ -556,15 +507,9 @@ fn base_stored_early_changes_nothing_else() {
     let before = restored();
     // This write is larger than the whole disk, and has a later term.
     let large = write(next, 10_000, 2);
-    wal.append(&[&large, &write_with_base(next, 2)])
-        .expect_err("disk should be full");
-    assert_eq!(
-        restored(),
-        before,
-        "a base whose entry is not in the log should not be stored"
-    );
-    wal.append(&[&large, &write_with_base(50, 1)])
-        .expect_err("disk should be full");
+    wal.append(&[&large, &write_with_base(next, 2)]).expect_err("disk should be full");
+    assert_eq!(restored(), before, "a base whose entry is not in the log should not be stored");
+    wal.append(&[&large, &write_with_base(50, 1)]).expect_err("disk should be full");
     let after = restored();
     assert_eq!(after.base.position, LogId::new(50, 1));
     assert_eq!(after.hard_state, before.hard_state);

@@ -12,11 +12,7 @@ use crate::{Error, Wal};
 
 /// The identity of a directory that has no cluster yet.
 fn unjoined() -> Identity {
-    Identity {
-        cluster: 0,
-        replica: ReplicaId(9),
-        ..identity()
-    }
+    Identity { cluster: 0, replica: ReplicaId(9), ..identity() }
 }
 
 fn writes() -> [Write; 1] {
@@ -48,10 +44,7 @@ fn check_crashes(disk: &TestDisk, allowed: &[Identity], at: &str) {
 fn existing_directory_keeps_its_identity() {
     let disk = Arc::new(TestDisk::default());
     open(&disk).expect("opens");
-    let other = Identity {
-        directory_id: 3,
-        ..unjoined()
-    };
+    let other = Identity { directory_id: 3, ..unjoined() };
     let (_wal, recovered) = Wal::open(disk, DIR.as_ref(), small(), &other).expect("opens");
     assert_eq!(recovered.identity, identity());
 }
@@ -68,15 +61,13 @@ fn set_identity_is_atomic_under_a_crash_at_any_point() {
     for at in 0..steps {
         let (disk, mut wal) = joining();
         disk.fail_op(at, io::ErrorKind::Other);
-        wal.set_identity(&identity(), &[])
-            .expect_err("step should fail");
+        wal.set_identity(&identity(), &[]).expect_err("step should fail");
         check_crashes(&disk, &[unjoined(), identity()], &format!("step {at}"));
     }
     for at in 0..bytes {
         let (disk, mut wal) = joining();
         disk.cut_power_after(at);
-        wal.set_identity(&identity(), &[])
-            .expect_err("power is lost");
+        wal.set_identity(&identity(), &[]).expect_err("power is lost");
         check_crashes(&disk, &[unjoined(), identity()], &format!("byte {at}"));
     }
 }
@@ -104,13 +95,8 @@ fn older_format_is_not_corruption() {
     let version_8 = [&b"LRIDENT\n\x08\0\0\0"[..], &[7; 29]].concat();
     disk.set_bytes(&path, version_8);
     disk.take_ops();
-    let error = open(&disk)
-        .map(drop)
-        .expect_err("format should be rejected");
-    assert!(
-        matches!(error, Error::FormatMismatch { found: 8, .. }),
-        "{error}"
-    );
+    let error = open(&disk).map(drop).expect_err("format should be rejected");
+    assert!(matches!(error, Error::FormatMismatch { found: 8, .. }), "{error}");
     assert_eq!(disk.take_ops(), []);
 }
 
@@ -118,8 +104,7 @@ fn older_format_is_not_corruption() {
 fn rejected_identity_is_not_stored_by_a_later_append() {
     let (disk, mut wal) = joining();
     disk.set_capacity(Some(disk.used()));
-    wal.set_identity(&identity(), &[&write(1, 100, 1)])
-        .expect_err("disk should be full");
+    wal.set_identity(&identity(), &[&write(1, 100, 1)]).expect_err("disk should be full");
     wal.append(&writes().each_ref()).expect("appends");
     disk.set_capacity(None);
     check_crashes(&disk, &[unjoined()], "after the append");

@@ -65,16 +65,9 @@ fn batches(disk: &TestDisk) -> Vec<Batch> {
         let bytes = Bytes::from(disk.bytes(&path));
         let mut end = HEADER_BYTES;
         while let Ok(header) = BatchHeader::from_record(&bytes[end..]) {
-            let body = bytes
-                .slice(end + HEADER_BYTES..)
-                .split_to(header.length as usize);
+            let body = bytes.slice(end + HEADER_BYTES..).split_to(header.length as usize);
             end = (end + HEADER_BYTES + body.len()).next_multiple_of(ALIGNMENT);
-            batches.push(Batch {
-                path: path.clone(),
-                header,
-                body,
-                end,
-            });
+            batches.push(Batch { path: path.clone(), header, body, end });
         }
     }
     batches
@@ -161,9 +154,7 @@ fn corruption_of_an_unknown_field_is_detected() {
     assert!(wal.reader().read(1, 1, usize::MAX).is_ok());
 
     let mut bytes = disk.bytes(&path);
-    let note = bytes
-        .windows(NOTE.len())
-        .rposition(|text| text == NOTE.as_bytes());
+    let note = bytes.windows(NOTE.len()).rposition(|text| text == NOTE.as_bytes());
     bytes[note.expect("entry should have a note")] ^= 1;
     disk.set_bytes(&path, bytes);
     assert!(wal.reader().read(1, 1, usize::MAX).is_err());

@@ -23,9 +23,7 @@ fn store(disk: &Arc<TestDisk>) -> SnapshotStore {
 }
 
 fn base(index: u64) -> SnapshotMeta {
-    *write_with_base(index, 1)
-        .base
-        .expect("write should have a base")
+    *write_with_base(index, 1).base.expect("write should have a base")
 }
 
 fn content(index: u64) -> Vec<u8> {
@@ -53,9 +51,7 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
     }
     let positions = [LogId::new(20, 1), LogId::new(30, 1)];
     assert_eq!(store.list().expect("lists"), positions);
-    let newest = store
-        .newest(LogId::new(20, 1))
-        .expect("snapshot should be intact");
+    let newest = store.newest(LogId::new(20, 1)).expect("snapshot should be intact");
     let mut snapshot = newest.snapshot.expect("snapshot should exist");
     assert_eq!(*snapshot.base(), base(30));
     let mut read = Vec::new();
@@ -78,25 +74,16 @@ fn snapshot_is_atomic_under_power_loss_at_every_byte() {
         disk.cut_power_after(at);
         let saved = save(&store(&disk), 20, &short_content(20)).is_ok();
         for image in [disk.after_power_cut(), disk.after_kill()] {
-            let newest = store(&image)
-                .newest(LogId::new(10, 1))
-                .expect("snapshot should be intact");
+            let newest =
+                store(&image).newest(LogId::new(10, 1)).expect("snapshot should be intact");
             assert!(newest.corrupt.is_empty(), "power loss at {at}");
             let mut snapshot = newest.snapshot.expect("snapshot should exist");
             let index = snapshot.base().position.index;
-            assert!(
-                index == 20 || !saved,
-                "power loss at {at}: a finished snapshot was lost"
-            );
+            assert!(index == 20 || !saved, "power loss at {at}: a finished snapshot was lost");
             let mut read = Vec::new();
             snapshot.read_to_end(&mut read).expect("reads");
             assert_eq!(read, short_content(index));
-            assert!(
-                !image
-                    .paths()
-                    .iter()
-                    .any(|path| path.extension() == Some("tmp".as_ref()))
-            );
+            assert!(!image.paths().iter().any(|path| path.extension() == Some("tmp".as_ref())));
         }
         if saved {
             return;
@@ -157,10 +144,8 @@ fn missing_snapshot_is_reported() {
             .snapshot
             .is_none()
     );
-    let error = store
-        .newest(LogId::new(9, 2))
-        .map(drop)
-        .expect_err("compacted log should need a snapshot");
+    let error =
+        store.newest(LogId::new(9, 2)).map(drop).expect_err("compacted log should need a snapshot");
     assert!(error.to_string().contains("9@2"), "{error}");
 }
 
@@ -201,9 +186,7 @@ fn partial_snapshot_is_resumed_by_the_next_writer() {
     }
     let (writer, _) = receive(&disk, "a");
     writer.finish().expect("finishes");
-    let newest = store(&disk)
-        .newest(LogId::new(20, 1))
-        .expect("snapshot should be intact");
+    let newest = store(&disk).newest(LogId::new(20, 1)).expect("snapshot should be intact");
     let mut read = Vec::new();
     let mut snapshot = newest.snapshot.expect("snapshot should exist");
     snapshot.read_to_end(&mut read).expect("reads");
@@ -221,25 +204,14 @@ fn different_content_or_base_restarts_the_transfer() {
     assert_eq!((length, disk.paths().len()), (0, 1));
     writer.write(b"of b").expect("stores");
     drop(writer);
-    let other = SnapshotMeta {
-        position: LogId::new(20, 1),
-        ..SnapshotMeta::default()
-    };
+    let other = SnapshotMeta { position: LogId::new(20, 1), ..SnapshotMeta::default() };
     let writer = store(&disk).receive(&other, "b").expect("begins");
-    assert_eq!(
-        writer.length(),
-        0,
-        "a different membership should restart the transfer"
-    );
+    assert_eq!(writer.length(), 0, "a different membership should restart the transfer");
     drop(writer);
     let (writer, length) = receive(&disk, "b");
     assert_eq!(length, 0);
     writer.discard();
-    assert_eq!(
-        disk.paths(),
-        [] as [&Path; 0],
-        "a discarded snapshot should be removed"
-    );
+    assert_eq!(disk.paths(), [] as [&Path; 0], "a discarded snapshot should be removed");
 }
 
 #[test]
@@ -262,18 +234,11 @@ fn partial_snapshot_is_removed_by_a_newer_one() {
 fn snapshot_from_another_directory_is_rejected_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {
         let disk = Arc::new(TestDisk::default());
-        save(
-            &open(&disk, 0xb).expect("opens"),
-            theirs,
-            &short_content(theirs),
-        )
-        .expect("saves");
+        save(&open(&disk, 0xb).expect("opens"), theirs, &short_content(theirs)).expect("saves");
         let foreign = disk.paths().pop().expect("snapshot should exist");
         let store = SnapshotStore::existing(disk.clone(), Path::new(DIR), 0xa);
         save(&store, ours, &short_content(ours)).expect("saves");
-        let message = open(&disk, 0xa)
-            .map(drop)
-            .expect_err("foreign snapshot should be rejected");
+        let message = open(&disk, 0xa).map(drop).expect_err("foreign snapshot should be rejected");
         let message = message.to_string();
         for part in [foreign.to_str().expect("ASCII"), "000b,", "000a;"] {
             assert!(message.contains(part), "{part}: {message}");
@@ -281,10 +246,8 @@ fn snapshot_from_another_directory_is_rejected_and_kept() {
         assert_eq!(disk.paths().len(), 2, "no snapshot should be deleted");
         disk.remove(&foreign).expect("snapshot should exist");
         let newest = open(&disk, 0xa).expect("opens").newest(LogId::default());
-        let snapshot = newest
-            .expect("snapshot should be intact")
-            .snapshot
-            .expect("snapshot should exist");
+        let snapshot =
+            newest.expect("snapshot should be intact").snapshot.expect("snapshot should exist");
         assert_eq!(snapshot.base().position.index, ours);
     }
 }
@@ -307,9 +270,7 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
     let open = || store(&disk).at(LogId::new(10, 1)).expect("opens");
     let mut reader = open();
     for at in [89, 0, 40, 90] {
-        reader
-            .seek(SeekFrom::Start(at))
-            .expect("offset should be in range");
+        reader.seek(SeekFrom::Start(at)).expect("offset should be in range");
         let mut read = Vec::new();
         reader.read_to_end(&mut read).expect("reads");
         assert_eq!(read, short_content(10)[at as usize..]);
@@ -322,15 +283,9 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
     corrupt[offset] ^= 1;
     disk.set_bytes(&path, corrupt);
     let mut reader = open();
-    reader
-        .seek(SeekFrom::Start(40))
-        .expect("offset should be in range");
-    reader
-        .seek(SeekFrom::Start(0))
-        .expect("offset should be in range");
-    let error = reader
-        .read_to_end(&mut Vec::new())
-        .expect_err("corruption should be detected");
+    reader.seek(SeekFrom::Start(40)).expect("offset should be in range");
+    reader.seek(SeekFrom::Start(0)).expect("offset should be in range");
+    let error = reader.read_to_end(&mut Vec::new()).expect_err("corruption should be detected");
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
 }
 
@@ -341,8 +296,6 @@ fn removing_a_snapshot_twice_succeeds() {
     let store = store(&Arc::new(TestDisk::default()));
     save(&store, 10, &short_content(10)).expect("saves");
     for _ in 0..2 {
-        store
-            .remove(LogId::new(10, 1))
-            .expect("removal should succeed");
+        store.remove(LogId::new(10, 1)).expect("removal should succeed");
     }
 }

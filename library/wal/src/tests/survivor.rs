@@ -18,12 +18,7 @@ use crate::{Disk, Error, OfflineWal};
 const NEW: u64 = 0xc2;
 
 fn history() -> Vec<Write> {
-    vec![
-        write(1, 3, 1),
-        write(4, 6, 2),
-        write_with_base(5, 2),
-        write(10, 3, 4),
-    ]
+    vec![write(1, 3, 1), write(4, 6, 2), write_with_base(5, 2), write(10, 3, 4)]
 }
 
 /// Returns the write that replica 2 would make if it won term 9 alone and appended a membership and
@@ -80,10 +75,7 @@ fn survivor(disk: &Arc<TestDisk>) -> OfflineWal {
 }
 
 fn move_to(disk: &Arc<TestDisk>, cluster: u64, write: &Write) -> Result<(), Error> {
-    let identity = Identity {
-        cluster,
-        ..identity()
-    };
+    let identity = Identity { cluster, ..identity() };
     survivor(disk).open()?.set_identity(&identity, &[write])
 }
 
@@ -177,9 +169,7 @@ fn inspection_is_read_only_and_takes_the_lock() {
     let disk = written();
     let contents = |disk: &TestDisk| -> Vec<(PathBuf, Vec<u8>)> {
         let paths = disk.paths().into_iter();
-        paths
-            .map(|path| (path.clone(), disk.bytes(&path)))
-            .collect()
+        paths.map(|path| (path.clone(), disk.bytes(&path))).collect()
     };
     let found = contents(&disk);
     disk.take_ops();
@@ -187,26 +177,18 @@ fn inspection_is_read_only_and_takes_the_lock() {
     assert_eq!(*offline.restored(), before());
     assert_eq!(offline.identity().cluster, identity().cluster);
     assert!(offline.snapshots().list().expect("none").is_empty());
-    let error = open(&disk)
-        .map(drop)
-        .expect_err("inspection should hold the lock");
+    let error = open(&disk).map(drop).expect_err("inspection should hold the lock");
     assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(offline);
     assert_eq!(disk.take_ops(), []);
     assert_eq!(contents(&disk), found);
 
     let (_running, _) = open(&disk).expect("log should open");
-    let error = read(&disk)
-        .map(drop)
-        .expect_err("running replica should hold the lock");
+    let error = read(&disk).map(drop).expect_err("running replica should hold the lock");
     assert!(error.to_string().contains("in use by another"), "{error}");
 
     let empty = Arc::new(TestDisk::default());
-    assert!(
-        read(&empty)
-            .expect("empty directory should be readable")
-            .is_none()
-    );
+    assert!(read(&empty).expect("empty directory should be readable").is_none());
     assert!(empty.paths().is_empty());
 }
 
@@ -271,9 +253,7 @@ fn partly_moved_directory_is_corrupt() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
     drop(open(&disk).expect("opens"));
-    let names = crate::CorruptDirectory::read(&*disk, DIR.as_ref())
-        .unwrap()
-        .names;
+    let names = crate::CorruptDirectory::read(&*disk, DIR.as_ref()).unwrap().names;
     for name in &names[..names.len() - 1] {
         let path = Path::new(DIR).join(name);
         if disk.paths().contains(&path) {

@@ -132,14 +132,8 @@ fn repair_sees_the_readable_hard_state_or_an_error() {
         let image = disk.after_kill();
         image.fail_reads(&path);
         let found = read(&image);
-        assert!(
-            matches!(found, Err(Error::Io { .. })),
-            "{path:?}: {found:?}"
-        );
+        assert!(matches!(found, Err(Error::Io { .. })), "{path:?}: {found:?}");
     }
-    disk.set_bytes(
-        &first_segment(),
-        disk.bytes(&first_segment())[..1024].to_vec(),
-    );
+    disk.set_bytes(&first_segment(), disk.bytes(&first_segment())[..1024].to_vec());
     assert_eq!(read(&disk).expect("reads"), write(1, 3, 1).hard_state);
 }

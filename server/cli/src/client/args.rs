@@ -66,11 +66,7 @@ impl Connection {
                 insecure_skip_tls_verify: false,
                 insecure_transport: true,
             },
-            credentials: Credentials {
-                user: None,
-                password: None,
-                token: None,
-            },
+            credentials: Credentials { user: None, password: None, token: None },
             write_out: OutputFormat::Simple,
             hex: false,
             dial_timeout: Duration::from_secs(2),
@@ -167,10 +163,7 @@ impl PutArgs {
             }
         };
         let lease = i64::from_str_radix(&self.lease, 16).map_err(|_| {
-            ClientError::Usage(format!(
-                "--lease: {:?} is not a hexadecimal number",
-                self.lease
-            ))
+            ClientError::Usage(format!("--lease: {:?} is not a hexadecimal number", self.lease))
         })?;
         Ok(PutRequest {
             key: self.key.into_vec().into(),
@@ -241,12 +234,8 @@ impl GetArgs {
                 "--keys-only and --count-only cannot be used together".into(),
             ));
         }
-        let (key, range_end) = range(
-            &self.key,
-            self.range_end.as_deref(),
-            self.prefix,
-            self.from_key,
-        )?;
+        let (key, range_end) =
+            range(&self.key, self.range_end.as_deref(), self.prefix, self.from_key)?;
         let sort_target = match self.sort_by {
             None | Some(SortBy::Key) => range_request::SortTarget::Key,
             Some(SortBy::Create) => range_request::SortTarget::Create,
@@ -292,17 +281,9 @@ pub struct DelArgs {
 
 impl DelArgs {
     pub fn request(&self) -> Result<DeleteRangeRequest, ClientError> {
-        let (key, range_end) = range(
-            &self.key,
-            self.range_end.as_deref(),
-            self.prefix,
-            self.from_key,
-        )?;
-        Ok(DeleteRangeRequest {
-            key,
-            range_end,
-            prev_kv: self.prev_kv,
-        })
+        let (key, range_end) =
+            range(&self.key, self.range_end.as_deref(), self.prefix, self.from_key)?;
+        Ok(DeleteRangeRequest { key, range_end, prev_kv: self.prev_kv })
     }
 }
 

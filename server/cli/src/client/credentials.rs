@@ -67,10 +67,7 @@ impl Credentials {
             (None, Some((name, password))) => (name.into(), password.into()),
             (None, None) => (user, terminal::password()?),
         };
-        Ok(Some(Credential::Password(AuthenticateRequest {
-            name,
-            password,
-        })))
+        Ok(Some(Credential::Password(AuthenticateRequest { name, password })))
     }
 }
 

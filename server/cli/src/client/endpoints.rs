@@ -149,14 +149,8 @@ impl Endpoints {
 
     /// Returns a copy that contains only the endpoint called `name`.
     pub fn only(&self, name: &str) -> Self {
-        let matching = self
-            .endpoints
-            .iter()
-            .filter(|(candidate, _)| candidate == name);
-        Self {
-            endpoints: matching.cloned().collect(),
-            ..self.clone()
-        }
+        let matching = self.endpoints.iter().filter(|(candidate, _)| candidate == name);
+        Self { endpoints: matching.cloned().collect(), ..self.clone() }
     }
 
     /// Sends a read request to every endpoint.

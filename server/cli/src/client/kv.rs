@@ -65,9 +65,7 @@ pub async fn del(
 
 pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
     let send_request = |channel| async move {
-        let response = MaintenanceClient::new(channel)
-            .status(StatusRequest {})
-            .await;
+        let response = MaintenanceClient::new(channel).status(StatusRequest {}).await;
         response.map(Response::into_inner)
     };
     let (responses, outcome) = partition_results(endpoints.each(send_request).await);
@@ -87,10 +85,7 @@ pub fn partition_results<T>(
             Err(reason) => failed.push(format!("{endpoint}: {reason}")),
         }
     }
-    let outcome = if failed.is_empty() {
-        Ok(())
-    } else {
-        Err(ClientError::Unreachable(failed.join("; ")))
-    };
+    let outcome =
+        if failed.is_empty() { Ok(()) } else { Err(ClientError::Unreachable(failed.join("; "))) };
     (responses, outcome)
 }

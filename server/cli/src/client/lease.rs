@@ -71,11 +71,8 @@ pub async fn lease(
         }
         LeaseCommand::TimeToLive { id, keys } => {
             let request = LeaseTimeToLiveRequest { id, keys };
-            let response = send_request!(
-                endpoints,
-                Kind::Read,
-                LeaseClient.lease_time_to_live(request)
-            )?;
+            let response =
+                send_request!(endpoints, Kind::Read, LeaseClient.lease_time_to_live(request))?;
             printer.lease_time_to_live(&response, keys)
         }
         LeaseCommand::List => {

@@ -58,10 +58,7 @@ pub async fn endpoint(
 async fn health(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
     let send_request = |channel| async move {
         let started_at = Instant::now();
-        let request = RangeRequest {
-            key: "health".into(),
-            ..RangeRequest::default()
-        };
+        let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
         KvClient::new(channel).range(request).await?;
         Ok(started_at.elapsed())
     };
@@ -95,10 +92,7 @@ pub async fn alarm(
         AlarmCommand::List => AlarmAction::Get,
         AlarmCommand::Disarm => AlarmAction::Deactivate,
     };
-    let request = AlarmRequest {
-        action: action.into(),
-        ..AlarmRequest::default()
-    };
+    let request = AlarmRequest { action: action.into(), ..AlarmRequest::default() };
     let send_request = |channel| async move {
         let response = MaintenanceClient::new(channel).alarm(request).await;
         response.map(|response| response.into_inner().alarms)

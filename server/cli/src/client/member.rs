@@ -35,36 +35,18 @@ async fn change(
             let request = args.remove()?;
             let response =
                 send_request!(endpoints, Kind::Write, ClusterClient.member_remove(request))?;
-            printer.member_changed(
-                args.id()?,
-                "removed from",
-                &response.header,
-                &response.members,
-            )
+            printer.member_changed(args.id()?, "removed from", &response.header, &response.members)
         }
         MemberCommand::Promote(args) => {
             let request = args.promote()?;
-            let response = send_request!(
-                endpoints,
-                Kind::Write,
-                ClusterClient.member_promote(request)
-            )?;
-            printer.member_changed(
-                args.id()?,
-                "promoted in",
-                &response.header,
-                &response.members,
-            )
+            let response =
+                send_request!(endpoints, Kind::Write, ClusterClient.member_promote(request))?;
+            printer.member_changed(args.id()?, "promoted in", &response.header, &response.members)
         }
         MemberCommand::SetPriority(args) => {
             let request = args.request()?;
             let response = send_request!(endpoints, Kind::Write, PrioritiesClient.set(request))?;
-            printer.member_changed(
-                request.id,
-                "updated in",
-                &response.header,
-                &response.members,
-            )
+            printer.member_changed(request.id, "updated in", &response.header, &response.members)
         }
         MemberCommand::Update(args) => {
             let request = args.request()?;
@@ -82,17 +64,9 @@ async fn add(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     let response = if args.witness {
-        send_request!(
-            endpoints,
-            Kind::Write,
-            WitnessesClient.add(args.witness_request())
-        )?
+        send_request!(endpoints, Kind::Write, WitnessesClient.add(args.witness_request()))?
     } else {
-        send_request!(
-            endpoints,
-            Kind::Write,
-            ClusterClient.member_add(args.request())
-        )?
+        send_request!(endpoints, Kind::Write, ClusterClient.member_add(args.request()))?
     };
     printer.member_added(&args.name, &response)
 }
@@ -111,11 +85,7 @@ pub async fn move_leader(
     let (endpoint, leader) = leader(endpoints).await?;
     let to = request.target_id;
     let leader_endpoint = endpoints.only(&endpoint);
-    let moved = send_request!(
-        leader_endpoint,
-        Kind::Write,
-        MaintenanceClient.move_leader(request)
-    );
+    let moved = send_request!(leader_endpoint, Kind::Write, MaintenanceClient.move_leader(request));
     moved.map_err(|error| error.with_arguments(format!("{to:x}")))?;
     printer.leader_moved(leader, to)
 }
@@ -127,12 +97,8 @@ async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
         let response = client.status(StatusRequest {}).await;
         response.map(Response::into_inner)
     };
-    let member_id = |response: &StatusResponse| {
-        response
-            .header
-            .as_ref()
-            .map_or(0, |header| header.member_id)
-    };
+    let member_id =
+        |response: &StatusResponse| response.header.as_ref().map_or(0, |header| header.member_id);
     let mut failures = Vec::new();
     for (endpoint, response) in endpoints.each(send_request).await {
         match response {

@@ -70,17 +70,11 @@ pub struct AddArgs {
 
 impl AddArgs {
     pub fn request(&self) -> MemberAddRequest {
-        MemberAddRequest {
-            peer_ur_ls: self.peer_urls.clone(),
-            is_learner: self.learner,
-        }
+        MemberAddRequest { peer_ur_ls: self.peer_urls.clone(), is_learner: self.learner }
     }
 
     pub fn witness_request(&self) -> AddWitnessRequest {
-        AddWitnessRequest {
-            name: self.name.clone(),
-            peer_urls: self.peer_urls.clone(),
-        }
+        AddWitnessRequest { name: self.name.clone(), peer_urls: self.peer_urls.clone() }
     }
 }
 
@@ -122,10 +116,7 @@ pub struct UpdateArgs {
 
 impl UpdateArgs {
     pub fn request(&self) -> Result<MemberUpdateRequest, ClientError> {
-        Ok(MemberUpdateRequest {
-            id: id(&self.id)?,
-            peer_ur_ls: self.peer_urls.clone(),
-        })
+        Ok(MemberUpdateRequest { id: id(&self.id)?, peer_ur_ls: self.peer_urls.clone() })
     }
 }
 
@@ -140,10 +131,7 @@ pub struct PriorityArgs {
 
 impl PriorityArgs {
     pub fn request(&self) -> Result<SetPriorityRequest, ClientError> {
-        Ok(SetPriorityRequest {
-            id: id(&self.id)?,
-            priority: self.priority,
-        })
+        Ok(SetPriorityRequest { id: id(&self.id)?, priority: self.priority })
     }
 }
 
@@ -165,10 +153,7 @@ impl TimingArgs {
             let nanos = time.map_or(0, |time| time.as_nanos());
             u64::try_from(nanos).unwrap_or(u64::MAX)
         };
-        SetTimingRequest {
-            heartbeat_ns: nanos(self.heartbeat),
-            election_ns: nanos(self.election),
-        }
+        SetTimingRequest { heartbeat_ns: nanos(self.heartbeat), election_ns: nanos(self.election) }
     }
 }
 
@@ -179,11 +164,7 @@ fn positive(text: &str) -> Result<Duration, String> {
         return Err("missing unit (for example, 50ms)".into());
     }
     let time = seconds(text)?;
-    if time.is_zero() {
-        Err("must be greater than zero".into())
-    } else {
-        Ok(time)
-    }
+    if time.is_zero() { Err("must be greater than zero".into()) } else { Ok(time) }
 }
 
 fn id(text: &str) -> Result<u64, ClientError> {

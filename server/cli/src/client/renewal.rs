@@ -29,13 +29,7 @@ impl Renewal {
     /// Creates a renewal that is due immediately.
     pub fn new(endpoints: &Endpoints, id: i64) -> Self {
         let now = Instant::now();
-        Self {
-            endpoints: endpoints.clone(),
-            id,
-            channel: None,
-            renew_at: now,
-            expires_at: now,
-        }
+        Self { endpoints: endpoints.clone(), id, channel: None, renew_at: now, expires_at: now }
     }
 
     fn schedule(&mut self, requested_at: Instant, ttl: i64) {

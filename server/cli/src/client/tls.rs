@@ -91,9 +91,7 @@ impl TlsArgs {
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.expect("provider should support the default TLS versions");
         let builder = match self.verifier().map_err(bad)? {
-            Some(verifier) => builder
-                .dangerous()
-                .with_custom_certificate_verifier(verifier),
+            Some(verifier) => builder.dangerous().with_custom_certificate_verifier(verifier),
             None => builder.with_root_certificates(RootCertStore::empty()),
         };
         let mut config = match (&self.cert, &self.key) {
@@ -170,30 +168,15 @@ async fn await_acceptance(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
 /// Returns a hint for a known TLS error message, or an empty string.
 pub(super) fn hint(failure: &str) -> &'static str {
     let hints = [
-        (
-            "UnknownIssuer",
-            "; use --cacert to specify the CA that signed the server's certificate",
-        ),
-        (
-            "not valid for name",
-            "; connect using a host name listed in the server's certificate",
-        ),
-        (
-            "certificate expired",
-            "; the server needs a new certificate",
-        ),
-        (
-            "CertificateRequired",
-            "; the server requires a client certificate: use --cert and --key",
-        ),
+        ("UnknownIssuer", "; use --cacert to specify the CA that signed the server's certificate"),
+        ("not valid for name", "; connect using a host name listed in the server's certificate"),
+        ("certificate expired", "; the server needs a new certificate"),
+        ("CertificateRequired", "; the server requires a client certificate: use --cert and --key"),
         (
             "received fatal alert",
             "; see the server's log for why it rejected the certificate in --cert",
         ),
-        (
-            "InvalidContentType",
-            "; the server does not use TLS: connect with http://",
-        ),
+        ("InvalidContentType", "; the server does not use TLS: connect with http://"),
     ];
     let hint = hints.iter().find(|(text, _)| failure.contains(text));
     hint.map_or("", |(_, hint)| hint)

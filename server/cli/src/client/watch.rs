@@ -82,10 +82,7 @@ impl WatchArgs {
             watch_id,
             ..WatchCreateRequest::default()
         };
-        Ok(Watch {
-            request,
-            command: self.command,
-        })
+        Ok(Watch { request, command: self.command })
     }
 }
 
@@ -96,13 +93,8 @@ pub async fn watch(
     args: WatchArgs,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let mut session = Session {
-        endpoints,
-        printer,
-        lines: None,
-        watches: BTreeMap::new(),
-        next_id: 1,
-    };
+    let mut session =
+        Session { endpoints, printer, lines: None, watches: BTreeMap::new(), next_id: 1 };
     if args.interactive {
         session.lines = Some(read_lines());
     } else {
@@ -265,9 +257,9 @@ impl Session<'_> {
         self.watches.remove(&response.watch_id);
         match self.lines {
             Some(_) => Ok(()),
-            None => Err(ClientError::Rejected(Status::cancelled(
-                "watch is canceled by the server",
-            ))),
+            None => {
+                Err(ClientError::Rejected(Status::cancelled("watch is canceled by the server")))
+            }
         }
     }
 }
@@ -281,18 +273,13 @@ async fn open(channel: AuthenticatedChannel, first: Vec<WatchRequest>) -> Result
     request.metadata_mut().insert("hasleader", value);
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
     let responses = client.watch(request).await.map(Response::into_inner)?;
-    Ok(Stream {
-        requests,
-        responses,
-    })
+    Ok(Stream { requests, responses })
 }
 
 fn channel_for(first: Vec<WatchRequest>) -> (Sender<WatchRequest>, ReceiverStream<WatchRequest>) {
     let (requests, receiver) = channel(first.len() + 1);
     for request in first {
-        requests
-            .try_send(request)
-            .expect("channel should have capacity");
+        requests.try_send(request).expect("channel should have capacity");
     }
     (requests, ReceiverStream::new(receiver))
 }

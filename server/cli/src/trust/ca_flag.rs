@@ -38,10 +38,7 @@ pub(super) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
         let defaults = super::provider().signature_verification_algorithms.all;
-        defaults
-            .iter()
-            .map(|algorithm| Algorithm(*algorithm))
-            .collect()
+        defaults.iter().map(|algorithm| Algorithm(*algorithm)).collect()
     });
     static REFERENCES: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
         LazyLock::new(|| ALL.iter().map(|algorithm| algorithm as _).collect());
@@ -62,9 +59,7 @@ impl SignatureVerificationAlgorithm for Algorithm {
     ) -> Result<(), InvalidSignature> {
         let verify = |message: &[u8]| self.0.verify_signature(public_key, message, signature);
         verify(message).or_else(|invalid| {
-            let flag = flag(message)
-                .filter(|byte| **byte == FALSE)
-                .ok_or(invalid)?;
+            let flag = flag(message).filter(|byte| **byte == FALSE).ok_or(invalid)?;
             verify(&replaced(message, flag, TRUE))
         })
     }
@@ -91,11 +86,7 @@ fn flag(signed: &[u8]) -> Option<&u8> {
 /// Returns a copy of `bytes` with `target`, which must point into `bytes`, set to `value`.
 fn replaced(bytes: &[u8], target: &u8, value: u8) -> Vec<u8> {
     let replace = |byte: &u8| {
-        if std::ptr::eq(byte, target) {
-            value
-        } else {
-            *byte
-        }
+        if std::ptr::eq(byte, target) { value } else { *byte }
     };
     bytes.iter().map(replace).collect()
 }
@@ -132,9 +123,7 @@ mod tests {
 
     fn params(name: &str, is_ca: IsCa) -> (CertificateParams, KeyPair) {
         let mut params = CertificateParams::default();
-        params
-            .distinguished_name
-            .push(rcgen::DnType::CommonName, name);
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.is_ca = is_ca;
         (params, KeyPair::generate().unwrap())
     }
@@ -149,10 +138,7 @@ mod tests {
         end_entity: &[u8],
         intermediates: &[&[u8]],
     ) -> bool {
-        let trust = Trust {
-            authorities: vec![ca.clone()],
-            ..Trust::default()
-        };
+        let trust = Trust { authorities: vec![ca.clone()], ..Trust::default() };
         let intermediates: Vec<_> = intermediates.iter().map(|der| (*der).into()).collect();
         let verifier = trust.client_verifier().unwrap();
         let verified =
@@ -170,11 +156,7 @@ mod tests {
             let mut changed = end_entity.der().to_vec();
             changed[index] ^= 0xff;
             let is_flag = changed[..] == cleared(end_entity.der())[..];
-            assert_eq!(
-                is_accepted(ca.der(), &changed, &[]),
-                is_flag,
-                "byte {index}"
-            );
+            assert_eq!(is_accepted(ca.der(), &changed, &[]), is_flag, "byte {index}");
         }
     }
 

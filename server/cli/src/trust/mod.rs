@@ -50,11 +50,7 @@ impl Trust {
             .with_crls(self.revoked)
             .allow_unknown_revocation_status()
             .build()?;
-        Ok(Arc::new(Verifier {
-            inner,
-            condition: self.condition,
-            server_name: self.server_name,
-        }))
+        Ok(Arc::new(Verifier { inner, condition: self.condition, server_name: self.server_name }))
     }
 
     /// Returns a verifier for server certificates.
@@ -67,11 +63,7 @@ impl Trust {
             .with_crls(self.revoked)
             .allow_unknown_revocation_status()
             .build()?;
-        Ok(Arc::new(Verifier {
-            inner,
-            condition: self.condition,
-            server_name: self.server_name,
-        }))
+        Ok(Arc::new(Verifier { inner, condition: self.condition, server_name: self.server_name }))
     }
 }
 
@@ -114,11 +106,7 @@ struct Verifier<V: ?Sized> {
 
 impl<V: ?Sized> Verifier<V> {
     fn check_condition(&self, certificate: &[u8]) -> Result<(), Error> {
-        if self
-            .condition
-            .as_ref()
-            .is_none_or(|condition| condition(certificate))
-        {
+        if self.condition.as_ref().is_none_or(|condition| condition(certificate)) {
             Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())
@@ -140,9 +128,7 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let cleared = ca_flag::cleared(end_entity);
-        let verified = self
-            .inner
-            .verify_client_cert(&cleared, intermediates, now)?;
+        let verified = self.inner.verify_client_cert(&cleared, intermediates, now)?;
         self.check_condition(end_entity).map(|()| verified)
     }
 
@@ -156,8 +142,7 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner
-            .verify_tls12_signature(message, end_entity, signature)
+        self.inner.verify_tls12_signature(message, end_entity, signature)
     }
 
     fn verify_tls13_signature(
@@ -166,8 +151,7 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner
-            .verify_tls13_signature(message, end_entity, signature)
+        self.inner.verify_tls13_signature(message, end_entity, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -198,8 +182,7 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
         end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner
-            .verify_tls12_signature(message, end_entity, signature)
+        self.inner.verify_tls12_signature(message, end_entity, signature)
     }
 
     fn verify_tls13_signature(
@@ -208,8 +191,7 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
         end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner
-            .verify_tls13_signature(message, end_entity, signature)
+        self.inner.verify_tls13_signature(message, end_entity, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -31,13 +31,8 @@ fn collect_items<T>(
     found: impl Iterator<Item = Result<T, PemError>>,
 ) -> Result<Vec<T>, FileError> {
     let items: Result<Vec<_>, _> = found.collect();
-    let items = items.and_then(|items| {
-        if items.is_empty() {
-            Err(PemError::NoItemsFound)
-        } else {
-            Ok(items)
-        }
-    });
+    let items = items
+        .and_then(|items| if items.is_empty() { Err(PemError::NoItemsFound) } else { Ok(items) });
     items.map_err(|reason| file_error(path, reason))
 }
 

@@ -36,9 +36,7 @@ impl Client {
     pub async fn member_at(&self, peer_address: &str) -> Result<Option<Member>, Status> {
         let url = format!("http://{peer_address}");
         let members = self.members().await?;
-        Ok(members
-            .into_iter()
-            .find(|member| member.peer_ur_ls.contains(&url)))
+        Ok(members.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
     }
 
     /// Adds a voter that has not been started yet.
@@ -87,9 +85,7 @@ impl Client {
     pub async fn move_leader(&self, to: u64) -> Result<(), Status> {
         let mut maintenance = MaintenanceClient::new(self.channel.clone());
         let request = MoveLeaderRequest { target_id: to };
-        timed(TIMEOUT, maintenance.move_leader(request))
-            .await
-            .map(drop)
+        timed(TIMEOUT, maintenance.move_leader(request)).await.map(drop)
     }
 
     /// Sets the heartbeat interval and election timeout for the whole cluster.
@@ -103,10 +99,8 @@ impl Client {
     ) -> Result<TimingResponse, Status> {
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let mut timing = TimingClient::new(self.channel.clone());
-        let request = SetTimingRequest {
-            heartbeat_ns: nanos(heartbeat),
-            election_ns: nanos(election),
-        };
+        let request =
+            SetTimingRequest { heartbeat_ns: nanos(heartbeat), election_ns: nanos(election) };
         timed(TIMEOUT, timing.set(request)).await
     }
 }

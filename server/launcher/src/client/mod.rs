@@ -68,9 +68,7 @@ impl Client {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .expect("address should be host:port")
             .connect_timeout(Duration::from_secs(1));
-        Self {
-            channel: endpoint.connect_lazy(),
-        }
+        Self { channel: endpoint.connect_lazy() }
     }
 
     /// Returns the underlying channel, for requests that this type does not wrap.
@@ -99,10 +97,8 @@ impl Client {
     /// # Errors
     /// Returns an error if the request is rejected or times out.
     pub async fn get(&self, key: &str, timeout: Duration) -> Result<Option<KeyValue>, Status> {
-        let request = RangeRequest {
-            key: Bytes::copy_from_slice(key.as_bytes()),
-            ..RangeRequest::default()
-        };
+        let request =
+            RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()), ..RangeRequest::default() };
         let mut kv = KvClient::new(self.channel.clone());
         let response = timed(timeout, kv.range(request)).await?;
         Ok(response.kvs.into_iter().next())
@@ -164,10 +160,7 @@ impl Client {
 fn is_definite(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted
         || status.message().starts_with(NO_DATA)
-        || matches!(
-            status.message(),
-            "etcdserver: no leader" | "etcdserver: leader changed"
-        )
+        || matches!(status.message(), "etcdserver: no leader" | "etcdserver: leader changed")
 }
 
 fn never_connected(status: &Status) -> bool {

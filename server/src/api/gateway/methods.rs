@@ -75,10 +75,7 @@ const METHODS: &[(&str, &[(&str, &str)])] = &[
             ("auth/role/revoke", "RoleRevokePermission"),
         ],
     ),
-    (
-        "v3lockpb.Lock",
-        &[("lock/lock", "Lock"), ("lock/unlock", "Unlock")],
-    ),
+    ("v3lockpb.Lock", &[("lock/lock", "Lock"), ("lock/unlock", "Unlock")]),
     (
         "v3electionpb.Election",
         &[

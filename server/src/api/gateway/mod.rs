@@ -68,15 +68,10 @@ impl Gateway {
         let origin = Connection::from_extensions(&extensions).origin;
         if let Some(api) = &self.api {
             // Authorize the request before parsing its body.
-            api.authorize(&grpc_head(&path, &metadata, &extensions))
-                .await?;
+            api.authorize(&grpc_head(&path, &metadata, &extensions)).await?;
         }
-        let mut messages = Messages {
-            body: body.into_data_stream(),
-            kind: method.input(),
-            origin,
-            api: self.api,
-        };
+        let mut messages =
+            Messages { body: body.into_data_stream(), kind: method.input(), origin, api: self.api };
         // Parse the first message up front, so that an invalid request never reaches the service.
         let first = messages.next().await?;
         let has_more = method.is_client_streaming();
@@ -136,10 +131,7 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
 fn connection(extensions: &Extensions) -> Extensions {
     let mut forwarded = Extensions::new();
     if let Some(connection) = extensions.get::<Connection>() {
-        forwarded.insert(Connection {
-            common_name: None,
-            ..connection.clone()
-        });
+        forwarded.insert(Connection { common_name: None, ..connection.clone() });
     }
     forwarded
 }
@@ -150,9 +142,7 @@ fn line(result: Result<DynamicMessage, Status>) -> Bytes {
         Ok(message) => ("result", to_json(&message)),
         Err(status) => ("error", stream_error(&status).to_string().into()),
     };
-    [&b"{\""[..], name.as_bytes(), b"\":", &value, b"}\n"]
-        .concat()
-        .into()
+    [&b"{\""[..], name.as_bytes(), b"\":", &value, b"}\n"].concat().into()
 }
 
 fn stream_error(status: &Status) -> Value {

@@ -66,11 +66,7 @@ impl Jwt {
         let method = args.sign_method;
         let (sign, verify) = readers(method);
         let sign = |file: &[u8]| {
-            if is_hmac(method) {
-                sign(file)
-            } else {
-                sign(to_pkcs8(file, method)?.as_bytes())
-            }
+            if is_hmac(method) { sign(file) } else { sign(to_pkcs8(file, method)?.as_bytes()) }
         };
         let private = args.private.as_deref();
         let public = args.public.as_deref();
@@ -81,11 +77,7 @@ impl Jwt {
             (Some(private), _) => key(private, method, |pem| verify(&public_part(pem, method)?)),
             _ => Err(JwtError::NoKey),
         }?;
-        let jwt = Self {
-            args,
-            signing,
-            verifying,
-        };
+        let jwt = Self { args, signing, verifying };
         jwt.check_key_pair()?;
         Ok(jwt)
     }
@@ -163,11 +155,7 @@ fn key<T>(
     let path = path.to_owned();
     match fs::read(&path) {
         Err(reason) => Err(JwtError::File { path, reason }),
-        Ok(bytes) => read(&bytes).map_err(|reason| JwtError::Key {
-            path,
-            method,
-            reason,
-        }),
+        Ok(bytes) => read(&bytes).map_err(|reason| JwtError::Key { path, method, reason }),
     }
 }
 
@@ -197,11 +185,7 @@ mod tests {
 
     fn auth() -> Auth {
         Auth {
-            users: vec![User {
-                name: "ann".into(),
-                since: 3,
-                ..User::default()
-            }],
+            users: vec![User { name: "ann".into(), since: 3, ..User::default() }],
             revision: 7,
             ..Auth::default()
         }
@@ -240,36 +224,25 @@ mod tests {
         let signer = tokens(Some(&private), None).expect("key should be valid");
         let verifier = tokens(None, Some(&public)).expect("key should be valid");
         let foreign = tokens(None, Some(&other_public)).expect("key should be valid");
-        let token = signer
-            .issue(&auth(), "ann")
-            .expect("signing should succeed");
+        let token = signer.issue(&auth(), "ann").expect("signing should succeed");
         for tokens in [&signer, &verifier] {
-            let caller = tokens
-                .caller(&auth(), &token)
-                .expect("token should be valid");
+            let caller = tokens.caller(&auth(), &token).expect("token should be valid");
             assert_eq!((&caller.user[..], caller.auth_revision), ("ann", 7));
         }
         assert!(foreign.caller(&auth(), &token).is_none());
-        let rejected = verifier
-            .issue(&auth(), "ann")
-            .expect_err("signing should fail without a private key");
+        let rejected =
+            verifier.issue(&auth(), "ann").expect_err("signing should fail without a private key");
         assert!(rejected.message().contains("verify-only"), "{rejected}");
         // The user's password has changed since the token was issued.
         let mut later = auth();
         later.users[0].since = 8;
         assert!(signer.caller(&later, &token).is_none());
         for (private, public, text) in [
-            (
-                Some(&private),
-                Some(&other_public),
-                "does not match priv-key",
-            ),
+            (Some(&private), Some(&other_public), "does not match priv-key"),
             (Some(&public), None, "contains no valid ES256 key"),
             (None, None, "set priv-key=FILE"),
         ] {
-            let error = tokens(private, public)
-                .err()
-                .expect("keys should be rejected");
+            let error = tokens(private, public).err().expect("keys should be rejected");
             assert!(error.to_string().contains(text), "{error}");
         }
     }
@@ -282,34 +255,13 @@ mod tests {
         let jwt = Tokens::Jwt(jwt.expect("key should be valid").into());
         let now = now();
         for (claims, is_valid) in [
-            (
-                serde_json::json!({"username": "ann", "revision": 8, "exp": now + 60}),
-                true,
-            ),
-            (
-                serde_json::json!({"username": "ann", "revision": 8, "aud": "etcd"}),
-                true,
-            ),
-            (
-                serde_json::json!({"username": "ann", "revision": 8, "exp": now - 1}),
-                false,
-            ),
-            (
-                serde_json::json!({"username": "ann", "revision": 8, "nbf": now + 60}),
-                false,
-            ),
-            (
-                serde_json::json!({"username": "ann", "revision": 3, "exp": now + 60}),
-                false,
-            ),
-            (
-                serde_json::json!({"username": "ann", "exp": now + 60}),
-                false,
-            ),
-            (
-                serde_json::json!({"username": "eve", "revision": 8, "exp": now + 60}),
-                false,
-            ),
+            (serde_json::json!({"username": "ann", "revision": 8, "exp": now + 60}), true),
+            (serde_json::json!({"username": "ann", "revision": 8, "aud": "etcd"}), true),
+            (serde_json::json!({"username": "ann", "revision": 8, "exp": now - 1}), false),
+            (serde_json::json!({"username": "ann", "revision": 8, "nbf": now + 60}), false),
+            (serde_json::json!({"username": "ann", "revision": 3, "exp": now + 60}), false),
+            (serde_json::json!({"username": "ann", "exp": now + 60}), false),
+            (serde_json::json!({"username": "eve", "revision": 8, "exp": now + 60}), false),
         ] {
             for (method, is_valid) in [(Algorithm::HS256, is_valid), (Algorithm::HS512, false)] {
                 let key = EncodingKey::from_secret(b"secret");

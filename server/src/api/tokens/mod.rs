@@ -47,11 +47,8 @@ impl Tokens {
     ///
     /// Returns an error if this server has only a verification key.
     pub fn issue(&self, auth: &Auth, user: &str) -> Result<String, Status> {
-        let claims = Claims {
-            username: user.to_owned(),
-            revision: auth.revision + 1,
-            ..Claims::default()
-        };
+        let claims =
+            Claims { username: user.to_owned(), revision: auth.revision + 1, ..Claims::default() };
         match self {
             Self::Simple(simple) => Ok(simple.issue(claims)),
             Self::Jwt(jwt) => jwt.issue(claims),
@@ -63,16 +60,12 @@ impl Api {
     /// Returns the attributes that this member publishes about itself.
     pub fn own_attributes(&self) -> MemberAttributes {
         let token_key = match &self.tokens {
-            Tokens::Simple(simple) => Some(TokenKey {
-                public: simple.public_key(),
-                cluster_id: self.node.cluster_id(),
-            }),
+            Tokens::Simple(simple) => {
+                Some(TokenKey { public: simple.public_key(), cluster_id: self.node.cluster_id() })
+            }
             Tokens::Jwt(_) => None,
         };
-        MemberAttributes {
-            token_key,
-            ..self.initial_attributes[&self.id.0].clone()
-        }
+        MemberAttributes { token_key, ..self.initial_attributes[&self.id.0].clone() }
     }
 
     /// Issues a token for an authenticated user. If this member has just started, it may first have
@@ -112,10 +105,8 @@ impl Claims {
     /// token was issued.
     pub fn caller(&self, auth: &Auth) -> Option<Caller> {
         let user = auth.user(&self.username)?;
-        (user.since < self.revision).then(|| Caller {
-            user: self.username.clone(),
-            auth_revision: auth.revision,
-        })
+        (user.since < self.revision)
+            .then(|| Caller { user: self.username.clone(), auth_revision: auth.revision })
     }
 }
 

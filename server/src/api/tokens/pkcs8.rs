@@ -27,8 +27,7 @@ fn wrap(algorithm: AlgorithmIdentifier, key: &[u8]) -> Vec<u8> {
     yasna::construct_der(|writer| {
         writer.write_sequence(|info| {
             info.next().write_u8(VERSION);
-            info.next()
-                .write_sequence(|fields| fields.next().write_der(&algorithm));
+            info.next().write_sequence(|fields| fields.next().write_der(&algorithm));
             info.next().write_bytes(key);
         });
     })

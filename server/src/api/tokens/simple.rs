@@ -53,12 +53,7 @@ impl Simple {
         let path = dir.into();
         let key = key.map_err(|source| DirError::Io { path, source })?;
         let cache = Mutex::default();
-        Ok(Self {
-            id,
-            key,
-            ttl,
-            cache,
-        })
+        Ok(Self { id, key, ttl, cache })
     }
 
     /// Returns the public key that verifies this member's tokens.
@@ -67,14 +62,8 @@ impl Simple {
     }
 
     pub(super) fn issue(&self, claims: Claims) -> String {
-        let header = Header {
-            kid: Some(self.id.0.to_string()),
-            ..Header::new(Algorithm::EdDSA)
-        };
-        let claims = Claims {
-            iat: Some(now()),
-            ..claims
-        };
+        let header = Header { kid: Some(self.id.0.to_string()), ..Header::new(Algorithm::EdDSA) };
+        let claims = Claims { iat: Some(now()), ..claims };
         let key = EncodingKey::from_ed_der(self.key.serialized_der());
         encode(&header, &claims, &key).expect("key should have been validated at startup")
     }
@@ -95,9 +84,7 @@ impl Simple {
     /// Refreshes a recently used token. Returns `None` if the token is not in the cache.
     fn refresh_cached(&self, token: &str) -> Option<CachedToken> {
         let mut cache = self.cache.lock();
-        let cached = cache
-            .get_mut(token)
-            .filter(|cached| self.is_recent(cached))?;
+        let cached = cache.get_mut(token).filter(|cached| self.is_recent(cached))?;
         cached.last_used = Instant::now();
         Some(cached.clone())
     }
@@ -118,12 +105,7 @@ impl Simple {
         if claims.iat?.saturating_add(self.ttl.as_secs()) < now() {
             return None;
         }
-        let cached = CachedToken {
-            claims: claims.clone(),
-            member,
-            key,
-            last_used: Instant::now(),
-        };
+        let cached = CachedToken { claims: claims.clone(), member, key, last_used: Instant::now() };
         let mut cache = self.cache.lock();
         cache.retain(|_, cached| self.is_recent(cached));
         cache.insert(token.to_owned(), cached);

@@ -44,20 +44,14 @@ impl<'a> Entries<'a> {
         let root = value.try_get_u64_le().map_err(|_| invalid())?;
         let _sequence = value.try_get_u64_le().map_err(|_| invalid())?;
         let page = match root {
-            0 => Page::new(value)
-                .filter(|page| page.is_leaf)
-                .ok_or_else(invalid)?,
+            0 => Page::new(value).filter(|page| page.is_leaf).ok_or_else(invalid)?,
             root => pages.page(root)?,
         };
         Ok(Self::starting_at(pages, page))
     }
 
     fn starting_at(pages: &'a Pages, page: Page) -> Self {
-        Self {
-            pages,
-            path: vec![(page, 0)],
-            last_key: Bytes::new(),
-        }
+        Self { pages, path: vec![(page, 0)], last_key: Bytes::new() }
     }
 
     fn advance(&mut self) -> io::Result<Option<Entry>> {

@@ -83,12 +83,7 @@ impl Pages {
         if end.is_none_or(|end| end > bytes) {
             return Err(corrupt("the file is truncated"));
         }
-        Ok(Self {
-            file,
-            page_bytes: meta.page_bytes,
-            count: meta.count,
-            root: meta.root,
-        })
+        Ok(Self { file, page_bytes: meta.page_bytes, count: meta.count, root: meta.root })
     }
 
     /// Returns the ID of the root page.
@@ -111,17 +106,12 @@ impl Pages {
         let page = Page::new(Bytes::copy_from_slice(&header)).ok_or_else(invalid)?;
         let pages = 1 + u64::from(page.u32(12).ok_or_else(invalid)?);
         let bytes = pages * self.page_bytes;
-        let max_bytes = if page.is_leaf {
-            LEAF_BYTES_MAX
-        } else {
-            BRANCH_BYTES_MAX
-        };
+        let max_bytes = if page.is_leaf { LEAF_BYTES_MAX } else { BRANCH_BYTES_MAX };
         if page.u64(0) != Some(id) || pages > self.count - id || bytes > max_bytes {
             return Err(invalid());
         }
         let mut content = vec![0; bytes as usize];
-        self.file
-            .read_exact_at(&mut content, id * self.page_bytes)?;
+        self.file.read_exact_at(&mut content, id * self.page_bytes)?;
         Page::new(content.into()).ok_or_else(invalid)
     }
 }
@@ -195,11 +185,7 @@ impl Page {
             _ => return None,
         };
         let count = u16_at(10).into();
-        Some(Self {
-            bytes,
-            is_leaf,
-            count,
-        })
+        Some(Self { bytes, is_leaf, count })
     }
 
     /// Returns the entry at `index` of a leaf, or `None` if it is out of bounds.

@@ -86,15 +86,9 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
             && lease.id != 0
             && (1..=TTL_MAX).contains(&lease.ttl)
     };
-    let StoredLease { id, ttl } = stored
-        .filter(is_valid)
-        .ok_or_else(|| corrupt("invalid lease record"))?;
-    let lease = Lease {
-        id,
-        ttl,
-        granted: 0,
-        remaining: 0,
-    };
+    let StoredLease { id, ttl } =
+        stored.filter(is_valid).ok_or_else(|| corrupt("invalid lease record"))?;
+    let lease = Lease { id, ttl, granted: 0, remaining: 0 };
     Ok((id, lease))
 }
 
@@ -117,21 +111,12 @@ fn role(entry: Entry) -> io::Result<Role> {
     let stored = stored.filter(|role| role.name.as_bytes() == entry.key);
     let mut stored = stored.ok_or_else(|| corrupt("invalid role record"))?;
     stored.permissions.sort_by(|a, b| a.key.cmp(&b.key));
-    Ok(Role {
-        name: stored.name,
-        permissions: stored.permissions,
-    })
+    Ok(Role { name: stored.name, permissions: stored.permissions })
 }
 
 /// Encodes the registry as named buckets.
 pub fn encode(registry: Registry) -> [(&'static str, Bucket); 4] {
-    let Auth {
-        enabled,
-        revision,
-        users,
-        roles,
-        ..
-    } = Auth::clone(&registry.auth);
+    let Auth { enabled, revision, users, roles, .. } = Auth::clone(&registry.auth);
     let leases = registry.leases.values().map(|&Lease { id, ttl, .. }| {
         let stored = StoredLease { id, ttl };
         (id.to_be_bytes().to_vec(), stored.encode_to_vec())

@@ -47,20 +47,12 @@ impl Snapshot {
     pub fn open(file: File, bytes: u64) -> io::Result<Self> {
         let pages = Pages::open(file, bytes)?;
         let buckets = Entries::of_root(&pages)?.map(|entry| match entry? {
-            Entry {
-                is_bucket: true,
-                key,
-                value,
-            } => Ok((key, value)),
+            Entry { is_bucket: true, key, value } => Ok((key, value)),
             Entry { key, .. } => Err(corrupt(format!("{} is not a bucket", key.escape_ascii()))),
         });
         let buckets = buckets.collect::<io::Result<_>>()?;
-        let mut snapshot = Self {
-            pages,
-            buckets,
-            checkpoint: Checkpoint::default(),
-            summary: Summary::default(),
-        };
+        let mut snapshot =
+            Self { pages, buckets, checkpoint: Checkpoint::default(), summary: Summary::default() };
         snapshot.check_version()?;
         snapshot.summary = snapshot.summarize()?;
         snapshot.checkpoint = snapshot.read_checkpoint()?;
@@ -102,11 +94,8 @@ impl Snapshot {
 
     fn meta(&self, name: &str) -> io::Result<Option<Bytes>> {
         let mut entries = self.entries(META)?;
-        let entry = entries.find(|result| {
-            result
-                .as_ref()
-                .map_or(true, |found| found.key == name.as_bytes())
-        });
+        let entry = entries
+            .find(|result| result.as_ref().map_or(true, |found| found.key == name.as_bytes()));
         Ok(entry.transpose()?.map(|found| found.value))
     }
 
@@ -162,10 +151,8 @@ impl Snapshot {
             }
         }
         // Compaction may have removed the latest tombstone.
-        checkpoint.revision = checkpoint
-            .revision
-            .max(self.summary.revision)
-            .max(checkpoint.compacted);
+        checkpoint.revision =
+            checkpoint.revision.max(self.summary.revision).max(checkpoint.compacted);
         if checkpoint.revision > REVISION_MAX {
             return Err(corrupt("revision is too high"));
         }

@@ -42,10 +42,7 @@ pub fn encode(revision: Revision, record: Record) -> (Vec<u8>, Vec<u8>) {
     let mut key = encode_revision(revision);
     let value = if record.is_tombstone() {
         key.push(DELETION);
-        KeyValue {
-            key: record.key,
-            ..KeyValue::default()
-        }
+        KeyValue { key: record.key, ..KeyValue::default() }
     } else {
         record.into_key_value(revision)
     };

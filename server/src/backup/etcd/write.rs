@@ -58,10 +58,7 @@ pub fn write(store: &mut dyn Read, out: &mut File) -> io::Result<()> {
 }
 
 fn meta(compacted: i64) -> Bucket {
-    let compacted = (compacted >= 0).then_some(Revision {
-        main: compacted,
-        sub: 0,
-    });
+    let compacted = (compacted >= 0).then_some(Revision { main: compacted, sub: 0 });
     let entry = |revision| COMPACTED.map(|name| (name.into(), version::encode_revision(revision)));
     compacted.into_iter().flat_map(entry).collect()
 }
@@ -139,9 +136,7 @@ impl<'a> Tree<'a> {
         let branches = children.len().div_ceil(CHILDREN_MAX);
         let mut children = children.into_iter();
         let sizes = (0..branches).map(|at| (at + 1) * pages / branches - at * pages / branches);
-        sizes
-            .map(|size| self.branch(children.by_ref().take(size).collect()))
-            .collect()
+        sizes.map(|size| self.branch(children.by_ref().take(size).collect())).collect()
     }
 
     fn branch(&mut self, children: Vec<Child>) -> io::Result<Child> {
@@ -163,8 +158,7 @@ impl<'a> Tree<'a> {
         let id = self.next;
         let bytes = HEADER_BYTES + page.elements.len() + page.content.len();
         let pages = bytes.div_ceil(PAGE_BYTES);
-        self.out
-            .write_all(&header(id, kind, page.count, pages - 1))?;
+        self.out.write_all(&header(id, kind, page.count, pages - 1))?;
         self.out.write_all(&page.elements)?;
         self.out.write_all(&page.content)?;
         self.out.write_all(&vec![0; pages * PAGE_BYTES - bytes])?;
@@ -180,16 +174,13 @@ impl<'a> Tree<'a> {
         for id in [0, 1] {
             // The first meta page has the higher transaction ID, as in etcd's snapshots.
             let transaction = 2 - id;
-            let mut meta = [MAGIC, VERSION, PAGE_BYTES as u32, 0]
-                .map(u32::to_le_bytes)
-                .concat();
+            let mut meta = [MAGIC, VERSION, PAGE_BYTES as u32, 0].map(u32::to_le_bytes).concat();
             let numbers = [root, 0, NO_FREE_LIST, self.next, transaction];
             meta.extend(numbers.map(u64::to_le_bytes).concat());
             meta.extend(fnv_1a(&meta).to_le_bytes());
             self.out.write_all(&header(id, META_PAGE, 0, 0))?;
             self.out.write_all(&meta)?;
-            self.out
-                .write_all(&[0; PAGE_BYTES - HEADER_BYTES - META_BYTES])?;
+            self.out.write_all(&[0; PAGE_BYTES - HEADER_BYTES - META_BYTES])?;
         }
         self.out.flush()
     }
@@ -213,11 +204,7 @@ struct NewPage {
 
 impl NewPage {
     fn new(count: usize) -> Self {
-        Self {
-            count,
-            elements: Vec::with_capacity(count * ELEMENT_BYTES),
-            content: Vec::new(),
-        }
+        Self { count, elements: Vec::with_capacity(count * ELEMENT_BYTES), content: Vec::new() }
     }
 
     /// Appends the data of the next element and returns its offset relative to that element.

@@ -108,11 +108,7 @@ fn take_literal<'a>(fields: &mut &'a [u8]) -> Option<Literal<'a>> {
     let length = take_integer(fields, 7)?;
     let length_bytes = before - fields.len();
     let bytes = fields.split_off(..length)?;
-    Some(Literal {
-        bytes,
-        is_compressed,
-        length_bytes,
-    })
+    Some(Literal { bytes, is_compressed, length_bytes })
 }
 
 /// Consumes an HPACK integer with a prefix of `bits` bits. If all prefix bits are set, continuation

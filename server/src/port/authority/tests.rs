@@ -13,12 +13,7 @@ use super::*;
 type Field = (Vec<u8>, Vec<u8>);
 
 const NAME: &[u8] = b":authority";
-const VALID: &[&[u8]] = &[
-    b"127.0.0.1:2379",
-    b"localhost",
-    b"[::1]:2379",
-    b"etcd-0.etcd",
-];
+const VALID: &[&[u8]] = &[b"127.0.0.1:2379", b"localhost", b"[::1]:2379", b"etcd-0.etcd"];
 const REJECTED: &[&[u8]] = &[
     b"http://127.0.0.1:2379",
     b"#initially=[127.0.0.1:2379]",
@@ -109,9 +104,7 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
             (b":scheme".into(), b"http".into()),
             (
                 b":path".into(),
-                draw.choose(&["/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn"])?
-                    .as_bytes()
-                    .into(),
+                draw.choose(&["/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn"])?.as_bytes().into(),
             ),
             (NAME.into(), name.into()),
             (b"grpc-timeout".into(), format!("{request}m").into()),
@@ -171,9 +164,7 @@ fn only_invalid_authority_is_overwritten() {
         let mut decoder = Decoder::default();
         for (mut block, sent) in blocks(&received).into_iter().zip(requests.fields) {
             let mut fields = Vec::new();
-            decoder
-                .decode(&mut block, &mut fields)
-                .expect("header block should decode");
+            decoder.decode(&mut block, &mut fields).expect("header block should decode");
             assert_eq!(fields.len(), sent.len());
             for ((name, value, _), (sent_name, sent_value)) in fields.into_iter().zip(sent) {
                 assert_eq!(name, sent_name);

@@ -82,19 +82,12 @@ struct Buffer {
 impl RequestBudget {
     /// Creates the budget of the first connection, for messages of up to `max_message_bytes` bytes.
     pub fn new(max_message_bytes: usize) -> Self {
-        Self {
-            connection_bytes: Arc::default(),
-            shared: Arc::default(),
-            max_message_bytes,
-        }
+        Self { connection_bytes: Arc::default(), shared: Arc::default(), max_message_bytes }
     }
 
     /// Creates the budget of another connection, which shares the global limit.
     pub fn for_new_connection(&self) -> Self {
-        Self {
-            connection_bytes: Arc::default(),
-            ..self.clone()
-        }
+        Self { connection_bytes: Arc::default(), ..self.clone() }
     }
 
     /// Returns a new body that yields one frame per message of `body`, and a future that reads
@@ -157,11 +150,7 @@ impl RequestBudget {
 
     /// Appends bytes to a request's buffer and returns the new length.
     fn append(&self, request: &Arc<RequestState>, bytes: &[u8]) -> Result<usize, Status> {
-        let Buffer {
-            bytes: buffered,
-            permit,
-            end,
-        } = &mut *request.buffer.lock();
+        let Buffer { bytes: buffered, permit, end } = &mut *request.buffer.lock();
         let connection_bytes = self.connection_bytes.load(Ordering::Relaxed);
         if end.is_some() || connection_bytes + bytes.len() > CONNECTION_BYTES_MAX {
             return Err(too_many_requests());
@@ -256,10 +245,7 @@ impl Buffer {
             return take(&mut self.bytes).freeze();
         }
         let message = self.bytes.split_to(length).freeze();
-        let permit = self
-            .permit
-            .as_mut()
-            .expect("non-empty buffer should have a permit");
+        let permit = self.permit.as_mut().expect("non-empty buffer should have a permit");
         permit.resize(self.bytes.len());
         message
     }
@@ -278,11 +264,7 @@ impl Permit {
         shared.last_number += 1;
         let number = shared.last_number;
         shared.requests.insert(number, Arc::downgrade(request));
-        Self {
-            memory: memory.clone(),
-            number,
-            bytes: 0,
-        }
+        Self { memory: memory.clone(), number, bytes: 0 }
     }
 
     fn resize(&mut self, bytes: usize) {

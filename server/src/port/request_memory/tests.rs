@@ -36,9 +36,7 @@ async fn start_request(
     let parts = stream::iter(parts).chain(stall).map(Ok::<_, Infallible>);
     let (messages, reader) = memory.split(Body::from_stream(parts), framing, auth_state);
     tokio::spawn(reader);
-    is_sent
-        .await
-        .expect_err("sender should be dropped without sending");
+    is_sent.await.expect_err("sender should be dropped without sending");
     messages.into_data_stream()
 }
 
@@ -61,10 +59,7 @@ async fn messages_are_reassembled_from_any_split() {
     let grpc = [&b"\0\0\0\0\x03abc"[..], b"\0\0\0\0\0", b"\0\0\0\0\x01d"];
     let json = [&br#"{"a":{"b":"}"}}"#[..], b"\n{}", br#" {"\"}":"\\"}"#];
     for length in 1..40 {
-        for (framing, sent) in [
-            (Framing::Grpc, grpc),
-            (Framing::Json(Json::default()), json),
-        ] {
+        for (framing, sent) in [(Framing::Grpc, grpc), (Framing::Json(Json::default()), json)] {
             let all = sent.concat();
             let parts = all.chunks(length).map(Bytes::copy_from_slice).collect();
             let mut messages = start_request(&memory, &auth_state, framing, parts).await;
@@ -98,11 +93,7 @@ async fn global_limit_rejects_the_oldest_request() {
     }
     assert!(first.shared.lock().bytes <= TOTAL_BYTES_MAX);
     assert_eq!(rejection(&mut requests[0]), Some(Code::ResourceExhausted));
-    assert!(
-        requests[1..]
-            .iter_mut()
-            .all(|request| rejection(request).is_none())
-    );
+    assert!(requests[1..].iter_mut().all(|request| rejection(request).is_none()));
 }
 
 #[tokio::test]

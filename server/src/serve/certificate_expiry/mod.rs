@@ -33,10 +33,7 @@ struct Expiry {
 /// Registers the metric and spawns the tasks that log warnings.
 pub(super) fn watch(config: &Config, metrics: &Metrics) {
     let sources = &config.certificates_in_use;
-    metrics.add_collector(ExpiryCollector {
-        sources: sources.clone(),
-        empty: gauges(),
-    });
+    metrics.add_collector(ExpiryCollector { sources: sources.clone(), empty: gauges() });
     for source in sources {
         tokio::spawn(warn_before_expiry(source.clone()));
     }
@@ -97,9 +94,7 @@ impl Collector for ExpiryCollector {
             for expiry in expiries(source) {
                 // Omit the serial number of a generated certificate. It changes on every scrape, so
                 // including it would create a new series each time.
-                let (file, serial) = file
-                    .as_ref()
-                    .map_or(("", ""), |path| (path, &expiry.serial));
+                let (file, serial) = file.as_ref().map_or(("", ""), |path| (path, &expiry.serial));
                 let gauge = gauges.with_label_values(&[source.flag, file, &expiry.subject, serial]);
                 gauge.set(expiry.at.unix_timestamp());
             }

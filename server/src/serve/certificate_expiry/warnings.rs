@@ -27,9 +27,7 @@ impl Warnings {
         now: OffsetDateTime,
     ) -> Option<String> {
         let file = source.file.as_ref()?.display();
-        let expiring = expiries
-            .iter()
-            .filter(|expiry| expiry.at - now <= WARNING_PERIOD);
+        let expiring = expiries.iter().filter(|expiry| expiry.at - now <= WARNING_PERIOD);
         let first = expiring.clone().min_by_key(|expiry| expiry.at)?;
         let is_recent = |(warned, at): &(Expiry, OffsetDateTime)| {
             warned == first
@@ -50,9 +48,7 @@ impl Warnings {
             ),
         };
         let hint = hint(flag);
-        Some(format!(
-            "{flag}: the certificate of {subject:?} in {file} {end}{others}; {hint}"
-        ))
+        Some(format!("{flag}: the certificate of {subject:?} in {file} {end}{others}; {hint}"))
     }
 }
 
@@ -87,11 +83,7 @@ mod tests {
     fn expiring(subject: &str, at: OffsetDateTime) -> Expiry {
         let subject = subject.into();
         let serial = String::new();
-        Expiry {
-            subject,
-            serial,
-            at,
-        }
+        Expiry { subject, serial, at }
     }
 
     fn source() -> CertificateSource {
@@ -105,9 +97,8 @@ mod tests {
         let mut warnings = Warnings::default();
         let file = [expiring("CN=one", day(40))];
         let hours = (0..40 * 24).map(|hour| day(0) + Duration::hours(hour));
-        let warned: Vec<_> = hours
-            .filter(|now| warnings.due(&source(), &file, *now).is_some())
-            .collect();
+        let warned: Vec<_> =
+            hours.filter(|now| warnings.due(&source(), &file, *now).is_some()).collect();
         assert_eq!(warned, (10..40).map(day).collect::<Vec<_>>());
     }
 
@@ -115,9 +106,7 @@ mod tests {
     fn warns_immediately_on_expiry_or_new_certificate() {
         let mut warnings = Warnings::default();
         let mut due = |file: &[Expiry], now| {
-            warnings
-                .due(&source(), file, now)
-                .expect("a warning should be due")
+            warnings.due(&source(), file, now).expect("a warning should be due")
         };
         let file = [expiring("CN=one", day(40)), expiring("CN=ca", day(90))];
         let before = due(&file, day(40) - Duration::MINUTE);
@@ -126,13 +115,7 @@ mod tests {
         assert!(!before.contains("more certificates"), "{before}");
         let now = day(40) + Duration::MINUTE;
         assert!(due(&file, now).contains("expired at 1970-02-10"));
-        let other = due(
-            &[expiring("CN=ca", day(50)), expiring("CN=two", day(45))],
-            now,
-        );
-        assert!(
-            other.contains("CN=two") && other.contains("1 more"),
-            "{other}"
-        );
+        let other = due(&[expiring("CN=ca", day(50)), expiring("CN=two", day(45))], now);
+        assert!(other.contains("CN=two") && other.contains("1 more"), "{other}");
     }
 }

@@ -112,9 +112,7 @@ impl Disk {
     ///
     /// Fails like [`open`](Self::open).
     pub fn open_in(space: Space, path: &Path) -> Result<Self, StoreError> {
-        Self::open_with(path, space, CACHE_BYTES, |builder| {
-            open_or_create(builder, path)
-        })
+        Self::open_with(path, space, CACHE_BYTES, |builder| open_or_create(builder, path))
     }
 
     /// Opens or creates the database in `backend`. `path` is used in error messages.
@@ -256,11 +254,7 @@ impl Disk {
             None => Ok(database.begin_read()?.open_table(RECORDS)?),
         };
         let records = health.attempt("read", open)?;
-        Ok(DiskView {
-            records: CatchDropPanic::new(records),
-            _database: database,
-            health,
-        })
+        Ok(DiskView { records: CatchDropPanic::new(records), _database: database, health })
     }
 
     /// Durably commits a write that replaces all records, together with `checkpoint`. Because the
@@ -279,10 +273,7 @@ impl Disk {
         let database = self.database();
         let old_view = self.health.attempt("read", || Ok(database.begin_read()?))?;
         *self.old_view.lock() = Some(CatchDropPanic::new(old_view));
-        let guard = ReplaceGuard {
-            disk: self,
-            _lock: lock,
-        };
+        let guard = ReplaceGuard { disk: self, _lock: lock };
         write.commit(checkpoint)?;
         Ok(guard)
     }

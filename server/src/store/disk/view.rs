@@ -73,12 +73,7 @@ impl DiskView {
             let first = (revision.main, revision.sub);
             Ok(self.records.range(first..)?)
         })?;
-        Ok(Records {
-            range,
-            last: Revision::default(),
-            sum: Sum::default(),
-            health: &self.health,
-        })
+        Ok(Records { range, last: Revision::default(), sum: Sum::default(), health: &self.health })
     }
 }
 
@@ -133,9 +128,7 @@ impl Iterator for Records<'_> {
 }
 
 fn wrong_checksum(health: &Health, revision: Revision) -> StoreError {
-    health.corrupt(format!(
-        "checksum mismatch in the record of revision {revision}"
-    ))
+    health.corrupt(format!("checksum mismatch in the record of revision {revision}"))
 }
 
 pub(super) fn missing(health: &Health, revision: Revision) -> StoreError {

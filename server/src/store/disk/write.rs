@@ -149,11 +149,7 @@ impl DiskWrite {
             meta.insert(SUM, &self.sum.get().encode()[..])?;
             Ok(())
         })?;
-        let Self {
-            transaction,
-            health,
-            ..
-        } = self;
+        let Self { transaction, health, .. } = self;
         let _timer = health.commit_seconds.start_timer();
         health.attempt("write", || Ok(transaction.release().commit()?))
     }

@@ -39,10 +39,7 @@ impl File {
     }
 
     pub(crate) fn copy(&self) -> Self {
-        Self {
-            bytes: Arc::new(Mutex::new(self.bytes().clone())),
-            ..Self::default()
-        }
+        Self { bytes: Arc::new(Mutex::new(self.bytes().clone())), ..Self::default() }
     }
 
     /// Flips one bit in every byte after the first page.
@@ -132,12 +129,7 @@ fn commands() -> Vec<Kind> {
 
 /// Returns the checksums of a store's records and of its history.
 fn checksums(store: &TestStore) -> io::Result<(u32, Option<u64>)> {
-    let failure = |_| {
-        store
-            .reader()
-            .failure()
-            .expect("failure should be recorded")
-    };
+    let failure = |_| store.reader().failure().expect("failure should be recorded");
     let hash = store.reader().hash().map_err(failure)?;
     Ok((hash, store.inner.digest()))
 }
@@ -296,10 +288,7 @@ fn misordered_records_are_detected_despite_valid_checksums() {
         let mut records = write.open_table(records).unwrap();
         records.insert((main, 0), &stored[..]).unwrap();
     }
-    let checkpoint = Checkpoint {
-        revision: 3,
-        ..Checkpoint::default()
-    };
+    let checkpoint = Checkpoint { revision: 3, ..Checkpoint::default() };
     let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
     let mut meta = write.open_table(meta).unwrap();
     meta.insert("point", &checkpoint.encode()[..]).unwrap();
@@ -338,10 +327,7 @@ fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
     }
     store.inner.flush().unwrap();
     let expected = contents(&store.reader(), 0).unwrap();
-    let at = file
-        .bytes()
-        .windows(11)
-        .position(|window| window == b"overwritten");
+    let at = file.bytes().windows(11).position(|window| window == b"overwritten");
     Corruption::Bit(8 * at.unwrap()).inject(&file);
     for view in [store.inner.snapshot(), store.reader().view()] {
         assert_names_the_file(&view.unwrap().write_to(&mut io::sink()).unwrap_err());
@@ -354,13 +340,7 @@ fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
     std::fs::write(&path, &*file.bytes()).unwrap();
     assert!(Store::open(&path).is_err());
     let salvage = crate::store::Salvage::open(&path).unwrap();
-    assert_eq!(
-        salvage.corrupt,
-        [(Revision { main: 2, sub: 0 }, b"key".to_vec())]
-    );
+    assert_eq!(salvage.corrupt, [(Revision { main: 2, sub: 0 }, b"key".to_vec())]);
     salvage.finish().unwrap();
-    assert_eq!(
-        contents(&Store::open(&path).unwrap().reader(), 0).unwrap(),
-        expected
-    );
+    assert_eq!(contents(&Store::open(&path).unwrap().reader(), 0).unwrap(), expected);
 }

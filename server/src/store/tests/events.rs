@@ -28,10 +28,7 @@ fn narrow_watch_matches_filtered_full_watch() {
             op(Request::RequestDeleteRange(delete("key10", "key13"))),
             op(Request::RequestPut(put_request("other", &long))),
         ];
-        let txn = TxnRequest {
-            success: both,
-            ..TxnRequest::default()
-        };
+        let txn = TxnRequest { success: both, ..TxnRequest::default() };
         store.apply(Kind::Txn(txn)).unwrap();
         // Cover records that are compacted, flushed and still in memory.
         match round {
@@ -55,11 +52,7 @@ fn narrow_watch_matches_filtered_full_watch() {
                 keys.start <= one.start && one.end <= keys.end
             };
             let expected: Vec<Event> = all.iter().filter(is_wanted).cloned().collect();
-            assert_eq!(
-                events(&reader, &filter, from),
-                expected,
-                "{key} from {from}"
-            );
+            assert_eq!(events(&reader, &filter, from), expected, "{key} from {from}");
         }
     }
 }

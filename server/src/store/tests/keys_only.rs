@@ -30,10 +30,7 @@ fn keys_only_range_reads_no_values() {
     let reader = store.reader();
     for revision in [0, old] {
         let full = RangeRequest { revision, ..all() };
-        let keys_only = RangeRequest {
-            keys_only: true,
-            ..full.clone()
-        };
+        let keys_only = RangeRequest { keys_only: true, ..full.clone() };
         let (mut expected, _) = reader.range(&full).unwrap();
         for kv in &mut expected.kvs {
             kv.value = Bytes::new();

@@ -32,10 +32,7 @@ fn expire(id: i64) -> Kind {
 }
 
 fn leased_put(key: &str, lease: i64) -> Kind {
-    Kind::Put(PutRequest {
-        lease,
-        ..put_request(key, "bound")
-    })
+    Kind::Put(PutRequest { lease, ..put_request(key, "bound") })
 }
 
 /// Returns all leases, and the keys of lease 7.
@@ -78,10 +75,7 @@ fn lease_expires_without_keep_alive() {
     // proposal is rejected.
     for _ in 0..2 {
         let expired = reader.take_expired_leases(28 * SECOND, 9);
-        assert_eq!(
-            expired.iter().map(|lease| lease.id).collect::<Vec<_>>(),
-            [7]
-        );
+        assert_eq!(expired.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);
         assert_eq!(reader.next_lease_deadline(), None);
         assert!(send_request(&store.inner, (2, 28), 7, true).is_pending);
         reader.reschedule_lease(7);
@@ -91,14 +85,8 @@ fn lease_expires_without_keep_alive() {
     assert_eq!(leases_and_keys(&reader), (vec![], vec![]));
     assert_eq!(contents(&reader, 0), Ok(pairs(&[])));
     assert_eq!(reader.revision(), revision + 1);
-    assert_eq!(
-        send_request(&store.inner, (2, 29), 7, true),
-        LeaseTime::default()
-    );
-    assert_eq!(
-        store.apply(leased_put("a", 7)),
-        Err(Rejection::LeaseNotFound)
-    );
+    assert_eq!(send_request(&store.inner, (2, 29), 7, true), LeaseTime::default());
+    assert_eq!(store.apply(leased_put("a", 7)), Err(Rejection::LeaseNotFound));
     // Expiring a lease that no longer exists is a no-op.
     store.apply(expire(7)).unwrap();
 }
@@ -108,10 +96,7 @@ fn rejected_transaction_leaves_lease_keys_unchanged() {
     let mut store = TestStore::in_memory();
     store.apply(grant(7, 10)).unwrap();
     store.apply(leased_put("a", 7)).unwrap();
-    let future = RangeRequest {
-        revision: 99,
-        ..all()
-    };
+    let future = RangeRequest { revision: 99, ..all() };
     let txn = TxnRequest {
         success: vec![
             op(Request::RequestPut(put_request("a", "free"))),
@@ -197,10 +182,7 @@ fn digest_depends_on_leases() {
         digest(vec![grant(7, 10)]),
         digest(vec![grant(8, 10)]),
         digest(vec![grant(7, 11)]),
-        digest(vec![
-            grant(7, 10),
-            Kind::LeaseRevoke(LeaseRevokeRequest { id: 7 }),
-        ]),
+        digest(vec![grant(7, 10), Kind::LeaseRevoke(LeaseRevokeRequest { id: 7 })]),
     ];
     for (at, digest) in digests.iter().enumerate() {
         assert!(!digests[..at].contains(digest), "{at}");
@@ -221,10 +203,7 @@ fn checkpoint_outlives_the_leader_and_delays_renewals() {
 
     let time = send_request(&store.inner, (3, 400), 7, true);
     assert_eq!((time.remaining, time.is_pending), (291, false));
-    let cleared = Lease {
-        remaining: 0,
-        ..time.checkpointed.unwrap()
-    };
+    let cleared = Lease { remaining: 0, ..time.checkpointed.unwrap() };
     store.apply(checkpoint(vec![cleared])).unwrap();
     let time = send_request(&store.inner, (4, 500), 7, true);
     assert_eq!((time.remaining, time.checkpointed), (600, None));

@@ -20,14 +20,7 @@ fn apply_within(
 ) -> Result<(), Rejection> {
     store.index += 1;
     let kind = Some(kind);
-    let command = Bytes::from(
-        Command {
-            kind,
-            limits,
-            caller: None,
-        }
-        .encode_to_vec(),
-    );
+    let command = Bytes::from(Command { kind, limits, caller: None }.encode_to_vec());
     let position = LogId::new(store.index, 1);
     let response = store.inner.execute(position, 0, &command);
     store.commit();
@@ -84,72 +77,34 @@ fn members() -> [TestStore; 3] {
 fn all_members_agree_on_rejecting_a_command() {
     use Request::{RequestDeleteRange as Delete, RequestPut as Put, RequestRange as Get};
 
-    let returns_old = DeleteRangeRequest {
-        prev_kv: true,
-        ..delete("a", "b")
-    };
-    let put_returns_old = PutRequest {
-        prev_kv: true,
-        ..put_request("a1", "new")
-    };
-    let put_keeps_old = PutRequest {
-        ignore_value: true,
-        ..put_request("a1", "")
-    };
-    let first = RangeRequest {
-        limit: 1,
-        ..get("a", "b")
-    };
+    let returns_old = DeleteRangeRequest { prev_kv: true, ..delete("a", "b") };
+    let put_returns_old = PutRequest { prev_kv: true, ..put_request("a1", "new") };
+    let put_keeps_old = PutRequest { ignore_value: true, ..put_request("a1", "") };
+    let first = RangeRequest { limit: 1, ..get("a", "b") };
     let newest = RangeRequest {
         sort_target: SortTarget::Mod.into(),
         sort_order: SortOrder::Descend.into(),
         ..first.clone()
     };
-    let nested = TxnRequest {
-        success: vec![op(Get(get("a", "b")))],
-        ..TxnRequest::default()
-    };
+    let nested = TxnRequest { success: vec![op(Get(get("a", "b")))], ..TxnRequest::default() };
     let by_value = compare(CompareTarget::Value);
     let by_number = compare(CompareTarget::Version);
     // Each case lists the keys visited and the bytes read.
     let cases: [(Kind, u64, u64); 15] = [
         (txn(vec![], vec![Get(get("a", "b"))]), RANGE + 3, 3 * READ),
-        (
-            txn(vec![], vec![Get(get("a", "b")); 2]),
-            2 * (RANGE + 3),
-            6 * READ,
-        ),
-        (
-            txn(vec![], vec![Request::RequestTxn(nested)]),
-            RANGE + 3,
-            3 * READ,
-        ),
+        (txn(vec![], vec![Get(get("a", "b")); 2]), 2 * (RANGE + 3), 6 * READ),
+        (txn(vec![], vec![Request::RequestTxn(nested)]), RANGE + 3, 3 * READ),
         // A second key is selected to detect that the range has more keys than the limit.
         (txn(vec![], vec![Get(first)]), RANGE + 3, READ + KEY_COST),
-        (
-            txn(vec![], vec![Get(newest)]),
-            RANGE + 3,
-            READ + 2 * KEY_COST,
-        ),
+        (txn(vec![], vec![Get(newest)]), RANGE + 3, READ + 2 * KEY_COST),
         (txn(vec![by_value], vec![]), RANGE + 3, 3 * READ),
         (txn(vec![by_number; 5], vec![]), 5 * (RANGE + 3), 0),
         (txn(vec![], vec![Delete(delete("a", "b"))]), RANGE + 3, 0),
-        (
-            txn(vec![], vec![Delete(delete("a", "b")); 2]),
-            2 * (RANGE + 3),
-            0,
-        ),
+        (txn(vec![], vec![Delete(delete("a", "b")); 2]), 2 * (RANGE + 3), 0),
         (Kind::DeleteRange(returns_old), RANGE + 3, 3 * READ),
         (txn(vec![], vec![Put(put_returns_old)]), 0, READ),
         (txn(vec![], vec![Put(put_keeps_old)]), 0, READ),
-        (
-            txn(
-                vec![],
-                vec![Put(put_request("b1", "value")), Get(get("b1", ""))],
-            ),
-            1,
-            READ,
-        ),
+        (txn(vec![], vec![Put(put_request("b1", "value")), Get(get("b1", ""))]), 1, READ),
         // The deletion of these keys has been compacted, so some members have already removed the
         // keys.
         (txn(vec![], vec![Get(get("c", "d"))]), RANGE, 0),
@@ -163,11 +118,7 @@ fn all_members_agree_on_rejecting_a_command() {
             let fewer_bytes = bytes.checked_sub(1).map(|bytes| Limits { keys, bytes });
             for limits in [fewer_keys, fewer_bytes].into_iter().flatten() {
                 let applied = apply_within(&mut store, kind.clone(), Some(limits));
-                assert_eq!(
-                    applied,
-                    Err(Rejection::ReadsTooMuch),
-                    "{kind:?}, {limits:?}"
-                );
+                assert_eq!(applied, Err(Rejection::ReadsTooMuch), "{kind:?}, {limits:?}");
                 let after = (store.reader().hash().unwrap(), store.inner.digest());
                 assert_eq!(after, before, "rejected {kind:?} changed the store");
             }
@@ -215,11 +166,7 @@ fn values_are_read_only_for_the_waiting_client() {
     let applied = store.inner.execute(position, 0, &read).unwrap();
     file.corrupt();
     let response = applied.into_response();
-    assert_eq!(
-        response,
-        Err(Rejection::Corrupt),
-        "values should be read lazily"
-    );
+    assert_eq!(response, Err(Rejection::Corrupt), "values should be read lazily");
 }
 
 #[test]

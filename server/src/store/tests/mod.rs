@@ -43,11 +43,7 @@ struct TestStore {
 impl TestStore {
     fn new(store: Store) -> Self {
         let index = store.last_persisted().0.index;
-        Self {
-            inner: store,
-            index,
-            time: 0,
-        }
+        Self { inner: store, index, time: 0 }
     }
 
     fn in_memory() -> Self {
@@ -68,9 +64,7 @@ impl TestStore {
     fn apply_command(&mut self, command: Bytes) -> Result<CommandResponse, Rejection> {
         self.index += 1;
         let position = LogId::new(self.index, 1);
-        self.inner
-            .execute(position, self.time, &command)?
-            .into_response()
+        self.inner.execute(position, self.time, &command)?.into_response()
     }
 
     fn commit(&mut self) {
@@ -112,16 +106,11 @@ fn delete(key: &str, end: &str) -> DeleteRangeRequest {
 }
 
 fn compact(revision: i64) -> Kind {
-    Kind::Compact(CompactionRequest {
-        revision,
-        physical: false,
-    })
+    Kind::Compact(CompactionRequest { revision, physical: false })
 }
 
 fn op(request: Request) -> RequestOp {
-    RequestOp {
-        request: Some(request),
-    }
+    RequestOp { request: Some(request) }
 }
 
 fn all() -> RangeRequest {
@@ -136,18 +125,11 @@ fn contents(reader: &Reader, revision: i64) -> Result<Vec<(String, String)>, Rej
     let request = RangeRequest { revision, ..all() };
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let (result, _) = reader.range(&request)?;
-    Ok(result
-        .kvs
-        .iter()
-        .map(|kv| (text(&kv.key), text(&kv.value)))
-        .collect())
+    Ok(result.kvs.iter().map(|kv| (text(&kv.key), text(&kv.value))).collect())
 }
 
 fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
-    expected
-        .iter()
-        .map(|(key, value)| ((*key).into(), (*value).into()))
-        .collect()
+    expected.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
 }
 
 fn store_file(dir: &TempDir) -> PathBuf {
@@ -167,10 +149,7 @@ fn only_writes_increment_the_revision() {
     store.apply(put("a", "3")).unwrap();
     assert_eq!(reader.revision(), 5);
     let (result, _) = reader.range(&all()).unwrap();
-    assert_eq!(
-        (result.kvs[0].version, result.kvs[0].create_revision),
-        (1, 5)
-    );
+    assert_eq!((result.kvs[0].version, result.kvs[0].create_revision), (1, 5));
     assert_eq!(contents(&reader, 2), Ok(pairs(&[("a", "1")])));
     assert_eq!(contents(&reader, 3), Ok(pairs(&[("a", "2")])));
     assert_eq!(contents(&reader, 4), Ok(pairs(&[])));
@@ -192,14 +171,8 @@ fn uncommitted_writes_are_invisible() {
 
 #[test]
 fn first_invalid_operation_determines_the_error() {
-    let leased = Request::RequestPut(PutRequest {
-        lease: 7,
-        ..put_request("leased", "x")
-    });
-    let future = Request::RequestRange(RangeRequest {
-        revision: 99,
-        ..all()
-    });
+    let leased = Request::RequestPut(PutRequest { lease: 7, ..put_request("leased", "x") });
+    let future = Request::RequestRange(RangeRequest { revision: 99, ..all() });
     for (requests, rejection) in [
         ([&leased, &future], Rejection::LeaseNotFound),
         ([&future, &leased], Rejection::FutureRevision),
@@ -215,35 +188,17 @@ fn first_invalid_operation_determines_the_error() {
 /// The last operation of each transaction is rejected, so the earlier ones must have no effect.
 #[test]
 fn rejected_transaction_changes_nothing() {
-    let keep_missing = PutRequest {
-        ignore_value: true,
-        ..put_request("missing", "")
-    };
-    let leased = PutRequest {
-        lease: 7,
-        ..put_request("leased", "x")
-    };
-    let future = RangeRequest {
-        revision: 99,
-        ..all()
-    };
-    let compacted = RangeRequest {
-        revision: 1,
-        ..all()
-    };
+    let keep_missing = PutRequest { ignore_value: true, ..put_request("missing", "") };
+    let leased = PutRequest { lease: 7, ..put_request("leased", "x") };
+    let future = RangeRequest { revision: 99, ..all() };
+    let compacted = RangeRequest { revision: 1, ..all() };
     let rejected = [
         (Request::RequestPut(keep_missing), Rejection::KeyNotFound),
         (Request::RequestPut(leased), Rejection::LeaseNotFound),
         (Request::RequestRange(future), Rejection::FutureRevision),
         (Request::RequestRange(compacted), Rejection::Compacted),
-        (
-            Request::RequestPut(put_request("", "x")),
-            Rejection::EmptyKey,
-        ),
-        (
-            Request::RequestPut(put_request("b", "x")),
-            Rejection::DuplicateKey,
-        ),
+        (Request::RequestPut(put_request("", "x")), Rejection::EmptyKey),
+        (Request::RequestPut(put_request("b", "x")), Rejection::DuplicateKey),
     ];
     for (request, rejection) in rejected {
         for nested in [false, true] {
@@ -255,10 +210,7 @@ fn rejected_transaction_changes_nothing() {
             let digest = store.inner.digest();
             let last = if nested {
                 let success = vec![op(request.clone())];
-                op(Request::RequestTxn(TxnRequest {
-                    success,
-                    ..TxnRequest::default()
-                }))
+                op(Request::RequestTxn(TxnRequest { success, ..TxnRequest::default() }))
             } else {
                 op(request.clone())
             };
@@ -267,17 +219,11 @@ fn rejected_transaction_changes_nothing() {
                 op(Request::RequestDeleteRange(delete("a", ""))),
                 last,
             ];
-            let txn = TxnRequest {
-                success,
-                ..TxnRequest::default()
-            };
+            let txn = TxnRequest { success, ..TxnRequest::default() };
             assert_eq!(store.apply(Kind::Txn(txn)), Err(rejection));
             assert_eq!(contents(&store.reader(), 0), Ok(pairs(&[("a", "2")])));
             assert_eq!(store.reader().revision(), 3);
-            assert_eq!(
-                (store.reader().hash().unwrap(), store.inner.digest()),
-                (hash, digest)
-            );
+            assert_eq!((store.reader().hash().unwrap(), store.inner.digest()), (hash, digest));
         }
     }
 }
@@ -328,15 +274,8 @@ fn missing_key_compares_as_zero_except_by_value() {
             ..Compare::default()
         };
         let compare = vec![compare];
-        let txn = TxnRequest {
-            compare,
-            ..TxnRequest::default()
-        };
-        store
-            .reader()
-            .txn(&Caller::default(), &txn)
-            .unwrap()
-            .succeeded
+        let txn = TxnRequest { compare, ..TxnRequest::default() };
+        store.reader().txn(&Caller::default(), &txn).unwrap().succeeded
     };
     assert!(evaluate(CompareTarget::Create, CompareResult::Equal));
     assert!(!evaluate(CompareTarget::Mod, CompareResult::Greater));
@@ -376,10 +315,7 @@ fn log_replay_restores_state_after_any_crash() {
             let mut store = TestStore::new(corruption::open(&file).unwrap());
             let (position, library) = store.inner.last_persisted();
             if position.index > 0 {
-                assert_eq!(
-                    library.0,
-                    Bytes::from(format!("members at {}", position.index))
-                );
+                assert_eq!(library.0, Bytes::from(format!("members at {}", position.index)));
             }
             let replayed = usize::try_from(position.index).unwrap();
             assert!(replayed <= crash_at);
@@ -441,22 +377,14 @@ fn compaction_cleanup_resumes_after_a_crash() {
     assert!(reader.bytes() < before / 20);
     assert_eq!(reader.hash().unwrap(), hash);
     let view = store.inner.shared().disk.view().unwrap();
-    let remaining: Vec<Bytes> = view
-        .records()
-        .unwrap()
-        .map(|record| record.unwrap().1.key)
-        .collect();
+    let remaining: Vec<Bytes> =
+        view.records().unwrap().map(|record| record.unwrap().1.key).collect();
     assert_eq!(remaining, [Bytes::from_static(b"other")]);
 }
 
 fn snapshot_of(store: &TestStore) -> Vec<u8> {
     let mut bytes = Vec::new();
-    store
-        .inner
-        .snapshot()
-        .unwrap()
-        .write_to(&mut bytes)
-        .unwrap();
+    store.inner.snapshot().unwrap().write_to(&mut bytes).unwrap();
     bytes
 }
 
@@ -485,10 +413,8 @@ fn unknown_command_stops_the_replica() {
     let garbage = Bytes::from_static(&[0xff; 3]);
     let response = store.inner.execute(LogId::new(1, 1), 0, &garbage);
     assert_eq!(response.map(drop), Err(Rejection::Corrupt));
-    let error: io::Error = store
-        .inner
-        .commit(LogId::new(1, 1), &LibraryState::default())
-        .unwrap_err();
+    let error: io::Error =
+        store.inner.commit(LogId::new(1, 1), &LibraryState::default()).unwrap_err();
     assert!(error.to_string().contains("1@1"), "{error}");
 }
 
@@ -504,30 +430,19 @@ fn long_scans_run_one_at_a_time() {
     let range = |end| KeyRange { key: b"many/", end };
     let long = shared.scan_permit(&[range(b"many0")]);
     assert!(long.is_some());
-    assert!(
-        shared.long_scans.not_before.is_locked(),
-        "other long scans should wait"
-    );
-    assert!(
-        shared.scan_permit(&[range(b"many/1")]).is_none(),
-        "a short scan should not wait"
-    );
+    assert!(shared.long_scans.not_before.is_locked(), "other long scans should wait");
+    assert!(shared.scan_permit(&[range(b"many/1")]).is_none(), "a short scan should not wait");
 }
 
 #[test]
 fn txn_ranges_include_compares_and_nested_txns() {
     let nested = TxnRequest {
-        compare: vec![Compare {
-            key: "a".into(),
-            ..Compare::default()
-        }],
+        compare: vec![Compare { key: "a".into(), ..Compare::default() }],
         failure: vec![op(Request::RequestRange(all()))],
         ..TxnRequest::default()
     };
-    let txn = TxnRequest {
-        success: vec![op(Request::RequestTxn(nested))],
-        ..TxnRequest::default()
-    };
+    let txn =
+        TxnRequest { success: vec![op(Request::RequestTxn(nested))], ..TxnRequest::default() };
     let ends: Vec<&[u8]> = scans::ranges(&txn).iter().map(|range| range.end).collect();
     assert_eq!(ends, [&b""[..], &all().range_end]);
 }

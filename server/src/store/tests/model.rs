@@ -35,11 +35,7 @@ impl Model {
     }
 
     fn newest(&self) -> (BTreeMap<String, KeyValue>, i64) {
-        let contents = self
-            .history
-            .last()
-            .expect("history should not be empty")
-            .clone();
+        let contents = self.history.last().expect("history should not be empty").clone();
         (contents, self.history.len() as i64)
     }
 }
@@ -78,10 +74,7 @@ fn step(store: &mut TestStore, model: &mut Model, rng: &mut Rng) {
                 success.push(op(Request::RequestPut(put_request(key, "txn"))));
                 model.put(&mut contents, key, "txn", revision);
             }
-            let txn = TxnRequest {
-                success,
-                ..TxnRequest::default()
-            };
+            let txn = TxnRequest { success, ..TxnRequest::default() };
             store.apply(Kind::Txn(txn)).unwrap();
             model.history.push(contents);
         }
@@ -109,14 +102,8 @@ fn check(store: &TestStore, model: &Model, rng: &mut Rng) {
     let sort_order = rng.i32(0..3);
     let limit = rng.i64(0..6);
     let min_mod_revision = if rng.u64(..3) == 0 { newest / 2 } else { 0 };
-    let request = RangeRequest {
-        revision,
-        sort_target,
-        sort_order,
-        limit,
-        min_mod_revision,
-        ..all()
-    };
+    let request =
+        RangeRequest { revision, sort_target, sort_order, limit, min_mod_revision, ..all() };
     let response = store.reader().range(&request).map(|(result, _)| result);
     let at = if revision == 0 { newest } else { revision };
     if at > newest {
@@ -143,11 +130,7 @@ fn check(store: &TestStore, model: &Model, rng: &mut Rng) {
     }
     let result = response.unwrap();
     assert_eq!(result.count, contents.len() as i64);
-    let expected_count = if limit == 0 {
-        kvs.len()
-    } else {
-        kvs.len().min(limit as usize)
-    };
+    let expected_count = if limit == 0 { kvs.len() } else { kvs.len().min(limit as usize) };
     assert_eq!(result.more, expected_count < kvs.len());
     if sort_order == SortOrder::Descend as i32 {
         // Ties may be ordered differently than in the model, so compare the keys as sets. The
@@ -169,10 +152,7 @@ fn random_operations_agree_with_the_model() {
     for seed in 1..=60_u64 {
         let mut rng = Rng::with_seed(seed);
         let mut store = TestStore::in_memory();
-        let mut model = Model {
-            history: vec![BTreeMap::new(), BTreeMap::new()],
-            compacted: -1,
-        };
+        let mut model = Model { history: vec![BTreeMap::new(), BTreeMap::new()], compacted: -1 };
         println!("seed {seed}");
         for _ in 0..150 {
             step(&mut store, &mut model, &mut rng);
@@ -182,9 +162,6 @@ fn random_operations_agree_with_the_model() {
         let mut restored = TestStore::in_memory();
         restored.inner.restore(&mut &bytes[..]).unwrap();
         restored.commit();
-        assert_eq!(
-            restored.reader().hash().unwrap(),
-            store.reader().hash().unwrap()
-        );
+        assert_eq!(restored.reader().hash().unwrap(), store.reader().hash().unwrap());
     }
 }

@@ -22,19 +22,13 @@ fn add_user(name: &str) -> Kind {
 }
 
 fn grant(user: &str, role: &str) -> Kind {
-    Kind::GrantRole(AuthUserGrantRoleRequest {
-        user: user.into(),
-        role: role.into(),
-    })
+    Kind::GrantRole(AuthUserGrantRoleRequest { user: user.into(), role: role.into() })
 }
 
 /// Returns a store with a root user and a user `ann` who may read the key `a`.
 fn managed(store: Store) -> TestStore {
     let mut store = TestStore::new(store);
-    let permission = Permission {
-        key: "a".into(),
-        ..Permission::default()
-    };
+    let permission = Permission { key: "a".into(), ..Permission::default() };
     for command in [
         add_user("root"),
         add_user("ann"),
@@ -56,15 +50,9 @@ fn check(store: &Store, expected: &Auth) {
     let reader = store.reader();
     let auth = reader.auth();
     assert_eq!(&*auth, expected);
-    let ann = Caller {
-        user: "ann".into(),
-        auth_revision: auth.revision,
-    };
+    let ann = Caller { user: "ann".into(), auth_revision: auth.revision };
     let read = |key: &'static str| {
-        let request = RangeRequest {
-            key: key.into(),
-            ..RangeRequest::default()
-        };
+        let request = RangeRequest { key: key.into(), ..RangeRequest::default() };
         reader.range_for(&ann, &request).map(drop)
     };
     assert_eq!(read("a"), Ok(()));
@@ -107,10 +95,7 @@ fn auth_survives_snapshot_backup_and_revision_bump() {
 fn digest_depends_on_auth_state() {
     let digest = |commands: &[Kind]| {
         let mut store = managed(Store::in_memory().unwrap());
-        let root = Caller {
-            user: "root".into(),
-            auth_revision: store.reader().auth().revision,
-        };
+        let root = Caller { user: "root".into(), auth_revision: store.reader().auth().revision };
         for command in commands {
             store.apply_for(&root, command.clone()).unwrap();
         }
@@ -133,10 +118,7 @@ fn digest_depends_on_auth_state() {
 #[test]
 fn permissions_are_checked_at_apply_time() {
     let mut store = managed(Store::in_memory().unwrap());
-    let root = Caller {
-        user: "root".into(),
-        auth_revision: store.reader().auth().revision,
-    };
+    let root = Caller { user: "root".into(), auth_revision: store.reader().auth().revision };
     assert_eq!(
         store.apply(put("a", "1")),
         Err(AuthRejection::NoUser.into()),
@@ -144,10 +126,7 @@ fn permissions_are_checked_at_apply_time() {
     );
     assert!(store.apply_for(&root, put("a", "1")).is_ok());
     store.apply_for(&root, add_user("eve")).unwrap();
-    assert_eq!(
-        store.apply_for(&root, put("a", "2")),
-        Err(AuthRejection::OldRevision.into())
-    );
+    assert_eq!(store.apply_for(&root, put("a", "2")), Err(AuthRejection::OldRevision.into()));
     assert_eq!(store.reader().revision(), 2);
 }
 
@@ -163,12 +142,7 @@ fn write_to_a_lease_with_many_keys_is_fast() {
     let mut store = TestStore::in_memory();
     let lease = LeaseGrantRequest { id: 7, ttl: 60 };
     store.apply(Kind::LeaseGrant(lease)).unwrap();
-    let leased_put = |key: String| {
-        Kind::Put(PutRequest {
-            lease: 7,
-            ..put_request(&key, "bound")
-        })
-    };
+    let leased_put = |key: String| Kind::Put(PutRequest { lease: 7, ..put_request(&key, "bound") });
     for number in 0..KEYS {
         store.apply(leased_put(format!("k/{number}"))).unwrap();
     }
@@ -195,10 +169,8 @@ fn write_to_a_lease_with_many_keys_is_fast() {
     ] {
         store.apply(command).unwrap();
     }
-    let caller = |name: &str| Caller {
-        user: name.into(),
-        auth_revision: store.reader().auth().revision,
-    };
+    let caller =
+        |name: &str| Caller { user: name.into(), auth_revision: store.reader().auth().revision };
     let ann = caller("ann");
     let root = caller("root");
     let [unchecked, checked] = [&root, &ann].map(|caller| {
@@ -220,10 +192,7 @@ fn write_to_a_lease_with_many_keys_is_fast() {
 #[test]
 fn digest_is_stable() {
     let mut store = managed(Store::in_memory().unwrap());
-    let root = Caller {
-        user: "root".into(),
-        auth_revision: store.reader().auth().revision,
-    };
+    let root = Caller { user: "root".into(), auth_revision: store.reader().auth().revision };
     for command in [
         put("a", "1"),
         put("a", "2"),

@@ -12,9 +12,7 @@ fn filled_store() -> TestStore {
     let mut store = TestStore::in_memory();
     for number in 0..KEYS {
         let value = "x".repeat(VALUE_BYTES);
-        store
-            .apply(put(&format!("key{number:02}"), &value))
-            .unwrap();
+        store.apply(put(&format!("key{number:02}"), &value)).unwrap();
     }
     store
 }
@@ -50,49 +48,12 @@ fn merged_chunks_equal_the_whole_range() {
         (all(), 8),
         (RangeRequest { limit: 1, ..all() }, 1),
         (RangeRequest { limit: 50, ..all() }, 4),
-        (
-            RangeRequest {
-                limit: 100,
-                ..all()
-            },
-            8,
-        ),
-        (
-            RangeRequest {
-                revision: 40,
-                ..all()
-            },
-            3,
-        ),
-        (
-            RangeRequest {
-                keys_only: true,
-                ..all()
-            },
-            1,
-        ),
-        (
-            RangeRequest {
-                count_only: true,
-                ..all()
-            },
-            1,
-        ),
-        (
-            RangeRequest {
-                range_end: "a".into(),
-                ..all()
-            },
-            1,
-        ),
-        (
-            RangeRequest {
-                key: "key07".into(),
-                range_end: Bytes::new(),
-                ..all()
-            },
-            1,
-        ),
+        (RangeRequest { limit: 100, ..all() }, 8),
+        (RangeRequest { revision: 40, ..all() }, 3),
+        (RangeRequest { keys_only: true, ..all() }, 1),
+        (RangeRequest { count_only: true, ..all() }, 1),
+        (RangeRequest { range_end: "a".into(), ..all() }, 1),
+        (RangeRequest { key: "key07".into(), range_end: Bytes::new(), ..all() }, 1),
     ];
     for (request, expected) in cases {
         let (full, revision) = reader.range(&request).unwrap();
@@ -117,10 +78,7 @@ fn stream_ignores_later_writes_and_fails_after_compaction() {
     assert_eq!(rest.count, KEYS as i64);
     assert_eq!(rest.header.unwrap().revision, 1 + KEYS as i64);
     let last = rest.kvs.last().unwrap();
-    assert_eq!(
-        (&last.key[..], last.value.len()),
-        (&b"key99"[..], VALUE_BYTES)
-    );
+    assert_eq!((&last.key[..], last.value.len()), (&b"key99"[..], VALUE_BYTES));
     store.apply(compact(reader.revision())).unwrap();
     assert_eq!(other.next(), Some(Err(Rejection::Compacted)));
     assert_eq!(other.next(), None);

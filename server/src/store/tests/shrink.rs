@@ -59,11 +59,7 @@ async fn defragmentation_does_not_block_views_or_writes() {
         let count = store.reader().range(&all()).unwrap().0.count;
         assert_eq!(count as usize, SMALL + 1);
     }
-    shrinking
-        .await
-        .unwrap()
-        .expect("store should be open")
-        .unwrap();
+    shrinking.await.unwrap().expect("store should be open").unwrap();
     let after = bytes(&store_file(&dir));
     assert!(after < 10 * MIB, "{after} of {before}");
     assert!(!partial_copy.exists());
@@ -111,10 +107,7 @@ fn snapshot_installed_during_copy_restarts_it() {
     store.inner.restore(&mut &snapshot[..]).unwrap();
     store.commit();
     while receiver.try_recv().is_err() {
-        assert!(
-            shrinking.step(store.inner.shared()),
-            "request should still be pending"
-        );
+        assert!(shrinking.step(store.inner.shared()), "request should still be pending");
     }
     let expected = Ok(pairs(&[("new", "1")]));
     assert_eq!(contents(&store.reader(), 0), expected);

@@ -32,9 +32,7 @@ fn member_attributes_survive_restart_and_snapshot() {
     assert_eq!(*reopened.reader().attributes(), expected);
     let mut other = Store::in_memory().unwrap();
     other.restore(&mut &bytes[..]).unwrap();
-    other
-        .commit(LogId::new(1, 1), &LibraryState::default())
-        .unwrap();
+    other.commit(LogId::new(1, 1), &LibraryState::default()).unwrap();
     assert_eq!(*other.reader().attributes(), expected);
 }
 
@@ -59,10 +57,7 @@ fn snapshot_is_consistent_under_concurrent_writes() {
         other.inner.restore(&mut &bytes[..]).unwrap();
         other.commit();
         assert_eq!(other.reader().hash().unwrap(), hash);
-        assert_eq!(
-            contents(&other.reader(), 0),
-            Ok(pairs(&[("a", "1"), ("b", "1")]))
-        );
+        assert_eq!(contents(&other.reader(), 0), Ok(pairs(&[("a", "1"), ("b", "1")])));
         other.apply(put("a", "2")).unwrap();
         assert_eq!(other.inner.digest(), store.inner.digest());
     }
@@ -87,10 +82,7 @@ fn reads_continue_while_a_snapshot_is_synced() {
     let during = reader.clone();
     thread::spawn(move || response.send(contents(&during, 0)));
     let read = receiver.recv_timeout(Duration::from_secs(20));
-    assert_eq!(
-        read.expect("read should not block"),
-        Ok(pairs(&[("old", "1")]))
-    );
+    assert_eq!(read.expect("read should not block"), Ok(pairs(&[("old", "1")])));
     drop(flush_guard);
     restored.join().unwrap();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("new", "1")])));
@@ -113,37 +105,24 @@ fn crash_during_restore_keeps_the_old_state() {
     drop(store);
     for cut in 0..bytes.len() {
         let mut store = open();
-        assert!(
-            store.inner.restore(&mut &bytes[..cut]).is_err(),
-            "truncated at {cut}"
-        );
+        assert!(store.inner.restore(&mut &bytes[..cut]).is_err(), "truncated at {cut}");
         assert_eq!(store.reader().hash().unwrap(), hash);
         if cut % 64 == 0 {
             let mut flipped = bytes.clone();
             flipped[cut] ^= 1;
-            assert!(
-                store.inner.restore(&mut &flipped[..]).is_err(),
-                "flipped at {cut}"
-            );
+            assert!(store.inner.restore(&mut &flipped[..]).is_err(), "flipped at {cut}");
         }
     }
     let mut store = open();
     store.inner.restore(&mut &bytes[..]).unwrap();
     drop(store);
     let mut store = open();
-    assert_eq!(
-        store.reader().hash().unwrap(),
-        hash,
-        "uncommitted restore should have no effect"
-    );
+    assert_eq!(store.reader().hash().unwrap(), hash, "uncommitted restore should have no effect");
     store.inner.restore(&mut &bytes[..]).unwrap();
     store.index = 77;
     store.commit();
     drop(store);
     let store = open();
-    assert_eq!(
-        store.reader().hash().unwrap(),
-        source.reader().hash().unwrap()
-    );
+    assert_eq!(store.reader().hash().unwrap(), source.reader().hash().unwrap());
     assert_eq!(store.inner.last_persisted().0, LogId::new(77, 1));
 }

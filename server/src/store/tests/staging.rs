@@ -16,12 +16,7 @@ fn snapshot() -> (Vec<u8>, u32) {
         other.apply(put(key, "of the snapshot")).unwrap();
     }
     let mut bytes = Vec::new();
-    other
-        .inner
-        .snapshot()
-        .unwrap()
-        .write_to(&mut bytes)
-        .unwrap();
+    other.inner.snapshot().unwrap().write_to(&mut bytes).unwrap();
     (bytes, other.reader().hash().unwrap())
 }
 
@@ -39,11 +34,7 @@ fn reopen(store: TestStore, dir: &TempDir) -> TestStore {
 }
 
 fn stage(store: &TestStore, mut snapshot: &[u8]) -> io::Result<String> {
-    let name = store
-        .inner
-        .stager()
-        .unwrap()
-        .stage(POSITION, &mut snapshot)?;
+    let name = store.inner.stager().unwrap().stage(POSITION, &mut snapshot)?;
     Ok(String::from_utf8(name).unwrap())
 }
 

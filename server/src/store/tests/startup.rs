@@ -30,14 +30,7 @@ fn missing_aggregate_checksum_is_corruption() {
     let database = redb::Database::builder().create_with_backend(file.clone());
     let write = database.unwrap().begin_write().unwrap();
     let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
-    assert!(
-        write
-            .open_table(meta)
-            .unwrap()
-            .remove("sum")
-            .unwrap()
-            .is_some()
-    );
+    assert!(write.open_table(meta).unwrap().remove("sum").unwrap().is_some());
     write.commit().unwrap();
 
     let opened = corruption::open(&file);
@@ -55,14 +48,7 @@ fn missing_record_is_detected_at_startup() {
     let database = redb::Database::builder().create_with_backend(file.clone());
     let write = database.unwrap().begin_write().unwrap();
     let records = redb::TableDefinition::<(i64, u32), &[u8]>::new("records");
-    assert!(
-        write
-            .open_table(records)
-            .unwrap()
-            .remove((3, 0))
-            .unwrap()
-            .is_some()
-    );
+    assert!(write.open_table(records).unwrap().remove((3, 0)).unwrap().is_some());
     write.commit().unwrap();
     let error = corruption::open(&file).map(drop).unwrap_err().to_string();
     assert!(error.contains("records are missing"), "{error}");

@@ -33,9 +33,7 @@ async fn config_center(mut client: Client) -> Result<(), Error> {
 
     let at_revision = GetOptions::new().with_revision(revision);
     let old = client.get("config/limit", Some(at_revision)).await?;
-    client
-        .put("config/limit", old.kvs()[0].value(), None)
-        .await?;
+    client.put("config/limit", old.kvs()[0].value(), None).await?;
     Ok(())
 }
 

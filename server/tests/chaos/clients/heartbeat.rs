@@ -16,19 +16,13 @@ pub async fn write(mut failover_client: FailoverClient) -> Vec<Heartbeat> {
     let mut heartbeats = Vec::new();
     let writing = async {
         loop {
-            let put = PutRequest {
-                key: "beat".into(),
-                ..PutRequest::default()
-            };
+            let put = PutRequest { key: "beat".into(), ..PutRequest::default() };
             let mut kv = KvClient::new(failover_client.server().channel());
             let response = timed(REQUEST_TIMEOUT, kv.put(put)).await;
             if let Ok(response) = failover_client.check_response(response) {
                 heartbeats.push(Heartbeat {
                     at: failover_client.now(),
-                    term: response
-                        .header
-                        .expect("response should have a header")
-                        .raft_term,
+                    term: response.header.expect("response should have a header").raft_term,
                 });
             }
             failover_client.pause(50, 50).await;

@@ -11,11 +11,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn grant(server: &Client, ttl: i64) -> Result<LeaseGrantResponse, Status> {
     let mut leases = LeaseClient::new(server.channel());
-    timed(
-        REQUEST_TIMEOUT,
-        leases.lease_grant(LeaseGrantRequest { id: 0, ttl }),
-    )
-    .await
+    timed(REQUEST_TIMEOUT, leases.lease_grant(LeaseGrantRequest { id: 0, ttl })).await
 }
 
 /// Renews a lease and returns its TTL in seconds, or 0 if it no longer exists.

@@ -51,11 +51,7 @@ async fn acquire(failover_client: &mut FailoverClient, key: String) -> Option<(i
     let granted = grant(&failover_client.server(), ttl).await;
     let granted = failover_client.check_response(granted).ok()?;
     let confirmed = failover_client.now();
-    let put = PutRequest {
-        key: key.clone().into(),
-        lease: granted.id,
-        ..PutRequest::default()
-    };
+    let put = PutRequest { key: key.clone().into(), lease: granted.id, ..PutRequest::default() };
     let mut kv = KvClient::new(failover_client.server().channel());
     let put = timed(REQUEST_TIMEOUT, kv.put(put)).await;
     failover_client.check_response(put).ok()?;
@@ -97,10 +93,8 @@ async fn renew(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease)
             lease.renewal_confirmed_at = failover_client.now();
         }
         Err(status) => {
-            let may_have_renewed = !matches!(
-                Outcome::from_error(&status),
-                Outcome::Rejected | Outcome::Unsent
-            );
+            let may_have_renewed =
+                !matches!(Outcome::from_error(&status), Outcome::Rejected | Outcome::Unsent);
             lease.has_unknown_renewals |= may_have_renewed;
         }
     }
@@ -108,10 +102,7 @@ async fn renew(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease)
 
 async fn observe(failover_client: &mut FailoverClient, lease: &mut Lease) {
     let sent = failover_client.now();
-    let found = failover_client
-        .server()
-        .get(&lease.key, REQUEST_TIMEOUT)
-        .await;
+    let found = failover_client.server().get(&lease.key, REQUEST_TIMEOUT).await;
     match failover_client.check_response(found) {
         Ok(Some(_)) => lease.last_present_at = Some(sent),
         Ok(None) => lease.absent_at = Some(failover_client.now()),

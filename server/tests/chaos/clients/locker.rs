@@ -58,11 +58,7 @@ async fn hold(
     acquisitions: &mut Vec<Acquisition>,
 ) {
     write(failover_client, &key, guard, acquisitions).await;
-    match failover_client
-        .rng
-        .choice([End::Unlock, End::Crash, End::Sleep])
-        .unwrap()
-    {
+    match failover_client.rng.choice([End::Unlock, End::Crash, End::Sleep]).unwrap() {
         End::Unlock => unlock(failover_client, key).await,
         End::Crash => {}
         End::Sleep => {
@@ -84,20 +80,14 @@ async fn take(
     let name = String::from_utf8_lossy(&key);
     let found = failover_client.server().get(&name, REQUEST_TIMEOUT).await;
     let guard = failover_client.check_response(found).ok()??.create_revision;
-    acquisitions.push(Acquisition {
-        revision: header?.revision,
-        guard,
-    });
+    acquisitions.push(Acquisition { revision: header?.revision, guard });
     Some((key, guard))
 }
 
 /// Waits for the lock while keeping the lease alive.
 async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
     let mut locks = LockClient::new(server.channel());
-    let request = LockRequest {
-        name: "lock".into(),
-        lease,
-    };
+    let request = LockRequest { name: "lock".into(), lease };
     let mut locked = pin!(timed(QUEUE_TIMEOUT, locks.lock(request)));
     loop {
         tokio::select! {
@@ -128,10 +118,7 @@ async fn write(
             && written.succeeded
         {
             acquisitions.push(Acquisition {
-                revision: written
-                    .header
-                    .expect("response should have a header")
-                    .revision,
+                revision: written.header.expect("response should have a header").revision,
                 guard,
             });
         }
@@ -147,16 +134,7 @@ fn guarded(key: &Bytes, guard: i64) -> TxnRequest {
         target_union: Some(TargetUnion::CreateRevision(guard)),
         ..Compare::default()
     };
-    let put = PutRequest {
-        key: "guarded".into(),
-        ..PutRequest::default()
-    };
-    let put = RequestOp {
-        request: Some(Request::RequestPut(put)),
-    };
-    TxnRequest {
-        compare: vec![is_holder],
-        success: vec![put],
-        failure: Vec::new(),
-    }
+    let put = PutRequest { key: "guarded".into(), ..PutRequest::default() };
+    let put = RequestOp { request: Some(Request::RequestPut(put)) };
+    TxnRequest { compare: vec![is_holder], success: vec![put], failure: Vec::new() }
 }

@@ -30,15 +30,7 @@ const WATCHERS: usize = 3;
 const LOCKERS: usize = 4;
 const LESSEES: usize = 8;
 /// The prefixes of all keys written during a run.
-const PREFIXES: [&str; 7] = [
-    "beat",
-    "guarded",
-    "kept/",
-    "last",
-    "lease/",
-    "lock/",
-    "register/",
-];
+const PREFIXES: [&str; 7] = ["beat", "guarded", "kept/", "last", "lease/", "lock/", "register/"];
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The running clients of each kind.
@@ -59,10 +51,7 @@ impl Clients {
         Self {
             watchers: (0..WATCHERS)
                 .map(|_| {
-                    tokio::spawn(watcher::watch_all(
-                        failover_client(),
-                        Arc::clone(&final_revision),
-                    ))
+                    tokio::spawn(watcher::watch_all(failover_client(), Arc::clone(&final_revision)))
                 })
                 .collect(),
             lockers: (0..LOCKERS)
@@ -88,11 +77,8 @@ impl Clients {
         let last = write_last(&reader).await?;
         self.final_revision.set(last);
         let remaining = keys(&reader, last).await?;
-        let mut counts = format!(
-            "{} leases, {} lock observations",
-            leases.len(),
-            acquisitions.len()
-        );
+        let mut counts =
+            format!("{} leases, {} lock observations", leases.len(), acquisitions.len());
         for received in all(self.watchers).await {
             let mut received = received?;
             // Some leases expire after the last write.
@@ -101,11 +87,7 @@ impl Clients {
             counts += &format!(", {} events", received.len());
         }
         fencing::check(acquisitions)?;
-        leases::check(
-            &leases,
-            &heartbeats,
-            cluster.journal.degraded_at.get().copied(),
-        )?;
+        leases::check(&leases, &heartbeats, cluster.journal.degraded_at.get().copied())?;
         Ok(counts)
     }
 }

@@ -54,13 +54,7 @@ pub async fn watch_all(
     let mut received = Vec::new();
     while !final_revision.is_reached(newest(&received)) {
         let responses = failover_client.rng.u64(1..=RESPONSES_MAX);
-        listen(
-            &failover_client.server(),
-            &mut received,
-            responses,
-            &final_revision,
-        )
-        .await?;
+        listen(&failover_client.server(), &mut received, responses, &final_revision).await?;
         failover_client.switch_server();
         failover_client.pause(0, 50).await;
     }
@@ -79,10 +73,7 @@ async fn listen(
     responses: u64,
     final_revision: &FinalRevision,
 ) -> Result<(), String> {
-    let all = WatchCreateRequest {
-        prev_kv: true,
-        ..watch("\0", "\0", newest(received) + 1)
-    };
+    let all = WatchCreateRequest { prev_kv: true, ..watch("\0", "\0", newest(received) + 1) };
     let first = RequestUnion::CreateRequest(all);
     let opened = Watches::open_with(server.channel(), first, false);
     let Ok(Ok(mut watches)) = timeout(REQUEST_TIMEOUT, opened).await else {

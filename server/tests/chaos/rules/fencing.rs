@@ -14,9 +14,7 @@ pub struct Acquisition {
 /// Checks that the lock never returned to an earlier holder.
 pub fn check(mut acquisitions: Vec<Acquisition>) -> Result<(), String> {
     acquisitions.sort_by_key(|acquisition| acquisition.revision);
-    let regression = acquisitions
-        .windows(2)
-        .find(|pair| pair[1].guard < pair[0].guard);
+    let regression = acquisitions.windows(2).find(|pair| pair[1].guard < pair[0].guard);
     match regression {
         Some(pair) => Err(format!(
             "the lock had moved on at {:?}, but an earlier holder acted at {:?}",

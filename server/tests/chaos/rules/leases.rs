@@ -53,18 +53,10 @@ pub fn check(
         let sent = lease.renewal_sent_at;
         let received = lease.renewal_confirmed_at;
         let min = lease.ttl - lease.ttl / TOLERANCE_DIVISOR;
-        if lease
-            .absent_at
-            .is_some_and(|absent_at| absent_at < sent + min)
-        {
-            return Err(format!(
-                "a key was deleted before its lease expired: {lease:?}"
-            ));
+        if lease.absent_at.is_some_and(|absent_at| absent_at < sent + min) {
+            return Err(format!("a key was deleted before its lease expired: {lease:?}"));
         }
-        let Some(present_at) = lease
-            .last_present_at
-            .filter(|_| !lease.has_unknown_renewals)
-        else {
+        let Some(present_at) = lease.last_present_at.filter(|_| !lease.has_unknown_renewals) else {
             return Ok(());
         };
         let tenure = leader_tenure(heartbeats, received, present_at);
@@ -110,10 +102,7 @@ mod tests {
         let times = (0..300).map(|number| Duration::from_millis(100 * number));
         let received = times.filter(|at| !without.contains(&at.as_secs()));
         let term = |at: Duration| terms.iter().filter(|begin| at.as_secs() >= **begin).count();
-        let heartbeat = |at| Heartbeat {
-            at,
-            term: term(at) as u64,
-        };
+        let heartbeat = |at| Heartbeat { at, term: term(at) as u64 };
         received.map(heartbeat).collect()
     }
 
@@ -132,10 +121,7 @@ mod tests {
 
     #[test]
     fn timely_expiry_passes() {
-        assert_eq!(
-            check(&[lease(13, 14)], &heartbeats(&[0], 0..0), None),
-            Ok(())
-        );
+        assert_eq!(check(&[lease(13, 14)], &heartbeats(&[0], 0..0), None), Ok(()));
     }
 
     #[test]
@@ -150,20 +136,11 @@ mod tests {
 
     #[test]
     fn leader_change_or_outage_may_delay_expiry() {
-        assert_eq!(
-            check(&[lease(16, 17)], &heartbeats(&[0, 12], 0..0), None),
-            Ok(())
-        );
+        assert_eq!(check(&[lease(16, 17)], &heartbeats(&[0, 12], 0..0), None), Ok(()));
         assert!(check(&[lease(18, 19)], &heartbeats(&[0, 12], 0..0), None).is_err());
-        assert_eq!(
-            check(&[lease(16, 17)], &heartbeats(&[0], 11..13), None),
-            Ok(())
-        );
+        assert_eq!(check(&[lease(16, 17)], &heartbeats(&[0], 11..13), None), Ok(()));
         assert!(check(&[lease(18, 19)], &heartbeats(&[0], 11..13), None).is_err());
-        let unknown = Lease {
-            has_unknown_renewals: true,
-            ..lease(16, 17)
-        };
+        let unknown = Lease { has_unknown_renewals: true, ..lease(16, 17) };
         assert_eq!(check(&[unknown], &heartbeats(&[0], 0..0), None), Ok(()));
     }
 }

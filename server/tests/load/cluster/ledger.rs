@@ -129,10 +129,7 @@ fn difference(one: &[KeyValue], other: &[KeyValue]) -> BTreeSet<String> {
     let one = map(one);
     let other = map(other);
     let keys: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
-    keys.into_iter()
-        .filter(|&key| one.get(key) != other.get(key))
-        .cloned()
-        .collect()
+    keys.into_iter().filter(|&key| one.get(key) != other.get(key)).cloned().collect()
 }
 
 fn text(key: &[u8]) -> String {

@@ -21,11 +21,8 @@ use writer::{SHORT_TIMEOUT, Writer};
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Flags for clusters whose members are killed often: fast elections, and a short log so that some
 /// replicas catch up from a snapshot.
-pub const FAST_FAILOVER: [&str; 3] = [
-    "--snapshot-count=200",
-    "--heartbeat-interval=25",
-    "--election-timeout=200",
-];
+pub const FAST_FAILOVER: [&str; 3] =
+    ["--snapshot-count=200", "--heartbeat-interval=25", "--election-timeout=200"];
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The prefix of the writer's keys.
 const PREFIX: &str = "write/";
@@ -59,11 +56,7 @@ impl TestCluster {
         let dir = temp_dir();
         let replicas = Replicas::new(dir.path().into(), flags);
         let clients = clients(&replicas);
-        Self {
-            replicas,
-            clients,
-            dir,
-        }
+        Self { replicas, clients, dir }
     }
 
     pub async fn start_all(&mut self) {
@@ -77,10 +70,7 @@ impl TestCluster {
     pub async fn channel(&self, replica: usize) -> Channel {
         let address = format!("http://{}", self.replicas.client_address(replica));
         let endpoint = Channel::from_shared(address).expect("URL should be valid");
-        endpoint
-            .connect()
-            .await
-            .expect("server should accept connections")
+        endpoint.connect().await.expect("server should accept connections")
     }
 
     /// Starts a writer with a short timeout, for tests that kill replicas.
@@ -106,8 +96,7 @@ impl TestCluster {
     pub async fn wait_for_writes(&mut self, writer: &Writer, count: usize) {
         let total = || writer.acknowledged();
         let target = total() + count;
-        self.until("more writes", async |_| (total() >= target).then_some(()))
-            .await;
+        self.until("more writes", async |_| (total() >= target).then_some(())).await;
     }
 
     /// Waits until the first three replicas agree on a leader, and returns that leader. The leader
@@ -145,19 +134,14 @@ impl TestCluster {
             }
             let states = self.states();
             let has_exited = |state: &State| matches!(state, State::Exited(_));
-            assert!(
-                !states.iter().any(has_exited),
-                "waiting for {what}: {states:?}"
-            );
+            assert!(!states.iter().any(has_exited), "waiting for {what}: {states:?}");
             Err(format!("{what}: {states:?}"))
         })
         .await
     }
 
     pub fn states(&mut self) -> Vec<State> {
-        (0..SLOTS)
-            .map(|replica| self.replicas.state(replica))
-            .collect()
+        (0..SLOTS).map(|replica| self.replicas.state(replica)).collect()
     }
 
     /// Returns the last index in the log of a replica.
@@ -190,10 +174,7 @@ impl TestCluster {
         let mut revision = None;
         for &replica in members {
             let send_request = async |cluster: &Self| {
-                cluster.clients[replica]
-                    .get_all(PREFIX, revision)
-                    .await
-                    .ok()
+                cluster.clients[replica].get_all(PREFIX, revision).await.ok()
             };
             let (at, keys) = self.until("all keys", send_request).await;
             revision = Some(at);

@@ -70,9 +70,8 @@ impl Writer {
             stopping: AtomicBool::new(false),
             record: Mutex::default(),
         });
-        let lanes = (0..lanes)
-            .map(|lane| tokio::spawn(write(Arc::clone(&shared), lane % COUNT)))
-            .collect();
+        let lanes =
+            (0..lanes).map(|lane| tokio::spawn(write(Arc::clone(&shared), lane % COUNT))).collect();
         Self { shared, lanes }
     }
 
@@ -91,11 +90,7 @@ impl Writer {
     /// be recent.
     pub fn acknowledged_since(&self, since: Instant) -> oneshot::Receiver<Instant> {
         let (sender, receiver) = oneshot::channel();
-        self.shared
-            .record
-            .lock()
-            .waiting
-            .push(WriteWaiter { since, sender });
+        self.shared.record.lock().waiting.push(WriteWaiter { since, sender });
         receiver
     }
 
@@ -121,9 +116,7 @@ impl Shared {
         let count = self.clients.len();
         let enabled = self.enabled.load(Ordering::Relaxed);
         let mut others = (1..count).map(|step| (at + step) % count);
-        others
-            .find(|replica| enabled & (1 << replica) != 0)
-            .unwrap_or(at)
+        others.find(|replica| enabled & (1 << replica) != 0).unwrap_or(at)
     }
 
     fn record(&self, key: String, started_at: Instant, outcome: Outcome) {

@@ -80,11 +80,7 @@ impl Generator {
 
     /// Returns a revision with a probability of `permille` thousandths, and otherwise 0.
     fn revision_in(&mut self, permille: u64) -> i64 {
-        if self.rng.u64(..1000) < permille {
-            self.revision()
-        } else {
-            0
-        }
+        if self.rng.u64(..1000) < permille { self.revision() } else { 0 }
     }
 
     fn range(&mut self) -> RangeRequest {
@@ -140,10 +136,7 @@ impl Generator {
 
     fn compact(&mut self) -> CompactionRequest {
         let revision = self.revision();
-        CompactionRequest {
-            revision,
-            physical: self.rng.bool(),
-        }
+        CompactionRequest { revision, physical: self.rng.bool() }
     }
 
     fn compare(&mut self) -> Compare {
@@ -192,9 +185,7 @@ impl Generator {
             }
             _ => Request::RequestTxn(self.txn(depth + 1)),
         };
-        RequestOp {
-            request: Some(request),
-        }
+        RequestOp { request: Some(request) }
     }
 
     fn watch(&mut self) -> WatchCreateRequest {

@@ -46,11 +46,7 @@ impl ReceivedEvents {
     /// Returns `true` if the watch must receive `event`.
     fn matches(&self, event: &Event) -> bool {
         let kv = event.kv.as_ref().expect("event should have a key");
-        let begin = if self.request.key.is_empty() {
-            &[0]
-        } else {
-            &self.request.key[..]
-        };
+        let begin = if self.request.key.is_empty() { &[0] } else { &self.request.key[..] };
         let end = &self.request.range_end[..];
         let has_key = match end {
             [] => kv.key == begin,
@@ -84,10 +80,7 @@ impl Listener {
     /// compaction may or may not cancel such a watch, depending on whether the server has already
     /// scanned the history for that watch.
     pub async fn end_silent(&mut self) {
-        let silent = self
-            .received
-            .iter()
-            .filter(|watch| watch.is_open && watch.count == 0);
+        let silent = self.received.iter().filter(|watch| watch.is_open && watch.count == 0);
         let silent: Vec<i64> = silent.map(|watch| watch.id).collect();
         for id in silent {
             self.cancel(id).await;
@@ -135,9 +128,7 @@ impl Listener {
             return;
         }
         let request = WatchCancelRequest { watch_id };
-        self.watches
-            .send_request(RequestUnion::CancelRequest(request))
-            .await;
+        self.watches.send_request(RequestUnion::CancelRequest(request)).await;
         let is_open = |watch: &ReceivedEvents| watch.id == watch_id && watch.is_open;
         while self.received.iter().any(is_open) {
             let Some(response) = next(&mut self.watches).await else {
@@ -149,10 +140,7 @@ impl Listener {
 
     fn on_response(&mut self, response: WatchResponse) {
         let id = response.watch_id;
-        let received = self
-            .received
-            .iter_mut()
-            .find(|watch| watch.id == id && watch.is_open);
+        let received = self.received.iter_mut().find(|watch| watch.id == id && watch.is_open);
         let received =
             received.unwrap_or_else(|| panic!("response for an unknown watch: {response:?}"));
         received.count += response.events.len();
@@ -162,9 +150,7 @@ impl Listener {
             received.is_open = false;
             let revision = response.compact_revision;
             let reason = response.cancel_reason;
-            received
-                .new_events
-                .push(format!("canceled ({revision}, {reason:?})"));
+            received.new_events.push(format!("canceled ({revision}, {reason:?})"));
         }
     }
 
@@ -173,33 +159,19 @@ impl Listener {
         let last = |events: &[Event]| events.last()?.kv.as_ref().map(|kv| kv.mod_revision);
         while last(&self.history).unwrap_or(1) < newest {
             let Some(response) = next(&mut self.all_keys).await else {
-                return vec![format!(
-                    "the watch on all keys did not reach revision {newest}"
-                )];
+                return vec![format!("the watch on all keys did not reach revision {newest}")];
             };
             self.history.extend(response.events);
         }
-        while !self
-            .received
-            .iter()
-            .all(|watch| watch.has_all(&self.history))
-        {
+        while !self.received.iter().all(|watch| watch.has_all(&self.history)) {
             match next(&mut self.watches).await {
                 Some(response) => self.on_response(response),
                 None => break,
             }
         }
-        let updated = self
-            .received
-            .iter_mut()
-            .filter(|watch| !watch.new_events.is_empty());
-        let received = updated.map(|watch| {
-            format!(
-                "watch {} received {}",
-                watch.id,
-                watch.new_events.join(", ")
-            )
-        });
+        let updated = self.received.iter_mut().filter(|watch| !watch.new_events.is_empty());
+        let received = updated
+            .map(|watch| format!("watch {} received {}", watch.id, watch.new_events.join(", ")));
         let received = received.collect();
         for watch in &mut self.received {
             watch.new_events.clear();
@@ -210,8 +182,6 @@ impl Listener {
 
 /// Returns the next response, or `None` on timeout.
 async fn next(watches: &mut Watches) -> Option<WatchResponse> {
-    let response = timeout(WAIT_TIMEOUT, watches.responses.message())
-        .await
-        .ok()?;
+    let response = timeout(WAIT_TIMEOUT, watches.responses.message()).await.ok()?;
     response.expect("stream should continue")
 }

@@ -66,11 +66,7 @@ fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Optio
                 None => tokio::join!(etcd.sync_watches(), ours.sync_watches()),
             };
             if expected != actual {
-                return Some(Difference {
-                    scenario,
-                    expected,
-                    actual,
-                });
+                return Some(Difference { scenario, expected, actual });
             }
             if is_finished {
                 return None;
@@ -81,10 +77,7 @@ fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Optio
 
 /// Runs the scenario for `seed`.
 fn run_random(etcd: &Path, seed: u64) -> Option<Difference> {
-    let mut generate = Generator {
-        rng: Rng::with_seed(seed),
-        newest: 0,
-    };
+    let mut generate = Generator { rng: Rng::with_seed(seed), newest: 0 };
     let mut remaining = STEPS;
     run_scenario(etcd, |newest| {
         generate.newest = newest;
@@ -100,9 +93,7 @@ fn rerun(etcd: &Path, scenario: &[Step]) -> Option<Difference> {
 
 fn number(variable: &str, default: u64) -> u64 {
     let text = std::env::var(variable);
-    text.map_or(default, |text| {
-        text.parse().expect("value should be a number")
-    })
+    text.map_or(default, |text| text.parse().expect("value should be a number"))
 }
 
 #[test]
@@ -137,17 +128,10 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     };
     let short = shrink(first, &mut fails);
     simplify(short, Step::simpler, &mut fails);
-    let Difference {
-        scenario,
-        expected,
-        actual,
-    } = difference;
+    let Difference { scenario, expected, actual } = difference;
     let only = |lines: &[String], others: &[String]| {
-        let only: Vec<&str> = lines
-            .iter()
-            .filter(|line| !others.contains(line))
-            .map(|line| &line[..])
-            .collect();
+        let only: Vec<&str> =
+            lines.iter().filter(|line| !others.contains(line)).map(|line| &line[..]).collect();
         only.join("\n      ")
     };
     let scenario: Vec<String> = scenario.iter().map(|step| format!("{step:?}")).collect();

@@ -9,11 +9,7 @@ pub fn shrink<T: Clone>(mut scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> boo
         while from < scenario.len() {
             let to = (from + length).min(scenario.len());
             let without = [&scenario[..from], &scenario[to..]].concat();
-            if fails(&without) {
-                scenario = without
-            } else {
-                from = to
-            }
+            if fails(&without) { scenario = without } else { from = to }
         }
         if length <= 1 {
             return scenario;

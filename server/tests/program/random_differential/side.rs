@@ -30,20 +30,9 @@ impl Side {
     }
 
     pub async fn newest(&mut self) -> i64 {
-        let any = RangeRequest {
-            key: "\0".into(),
-            ..RangeRequest::default()
-        };
-        let response = self
-            .kv
-            .range(any)
-            .await
-            .expect("read should succeed")
-            .into_inner();
-        response
-            .header
-            .expect("response should have a header")
-            .revision
+        let any = RangeRequest { key: "\0".into(), ..RangeRequest::default() };
+        let response = self.kv.range(any).await.expect("read should succeed").into_inner();
+        response.header.expect("response should have a header").revision
     }
 
     /// Waits until all watches have caught up, and returns their new events.

@@ -44,16 +44,11 @@ impl Collector {
     pub fn start(port: u16) -> (Self, String) {
         let incoming =
             TcpIncoming::bind(([127, 0, 0, 1], port).into()).expect("port should be free");
-        let address = incoming
-            .local_addr()
-            .expect("listener should have an address");
+        let address = incoming.local_addr().expect("listener should have an address");
         let collector = Self::default();
         let service = TraceServiceServer::new(collector.clone());
         tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
-        (
-            collector,
-            format!("--distributed-tracing-address={address}"),
-        )
+        (collector, format!("--distributed-tracing-address={address}"))
     }
 
     pub fn spans(&self) -> Vec<Span> {
@@ -70,10 +65,7 @@ impl Collector {
 
 /// Returns an attribute as text.
 pub fn attribute(span: &Span, key: &str) -> Option<String> {
-    let KeyValue { value, .. } = span
-        .attributes
-        .iter()
-        .find(|attribute| attribute.key == key)?;
+    let KeyValue { value, .. } = span.attributes.iter().find(|attribute| attribute.key == key)?;
     match value.clone()?.value? {
         Value::StringValue(text) => Some(text),
         _ => None,

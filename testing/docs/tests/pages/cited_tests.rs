@@ -52,12 +52,9 @@ fn cited_tests_and_simulator_invariants_exist() {
     let simulator = sources(&["testing/sim/src"], "rs");
     let is_invariant = |name| simulator.contains(&format!("\"{name}\""));
     let mut unknown = Vec::new();
-    for path in [
-        "ARCHITECTURE.md",
-        "SECURITY.md",
-        "docs/explanation/guarantees.md",
-        "testing/pitfalls.md",
-    ] {
+    for path in
+        ["ARCHITECTURE.md", "SECURITY.md", "docs/explanation/guarantees.md", "testing/pitfalls.md"]
+    {
         let document = read(path);
         let names = cited_tests(&document);
         assert!(!names.is_empty(), "{path} cites no tests");

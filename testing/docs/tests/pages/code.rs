@@ -30,11 +30,7 @@ fn code_blocks<'a>(document: &'a str, language: &'a str) -> impl Iterator<Item =
 
 /// Returns the library's doc comments without the hidden lines of their doctests.
 fn doc_comments() -> String {
-    let crates = [
-        "library/littleraft/src",
-        "library/tools/src",
-        "library/admin/src",
-    ];
+    let crates = ["library/littleraft/src", "library/tools/src", "library/admin/src"];
     let code = sources(&crates, "rs");
     let lines = code.lines().map(str::trim);
     let comments = lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
@@ -57,10 +53,7 @@ fn code_samples_come_from_examples_or_doctests() {
             examples += &doc_comments();
         }
         let examples = without_indentation(&examples);
-        for path in documents()
-            .iter()
-            .filter(|path| (path.as_str(), language) != EXECUTED)
-        {
+        for path in documents().iter().filter(|path| (path.as_str(), language) != EXECUTED) {
             for code in code_blocks(&read(path), language) {
                 if !examples.contains(&without_indentation(code)) {
                     unmatched.push(format!("{path}:\n{code}"));

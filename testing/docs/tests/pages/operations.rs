@@ -14,10 +14,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("server/src/api/tokens/jwt.rs", &["JwtError"]),
     ("server/src/data_dir.rs", &["DirError"]),
     ("server/src/store/error.rs", &["StoreError"]),
-    (
-        "library/littleraft/src/error/mod.rs",
-        &["StorageError", "StopReason"],
-    ),
+    ("library/littleraft/src/error/mod.rs", &["StorageError", "StopReason"]),
     ("library/littleraft/src/error/join.rs", &["JoinError"]),
     ("library/littleraft/src/error/start.rs", &["StartError"]),
     ("library/littleraft/src/repair/mod.rs", &["RepairError"]),
@@ -58,9 +55,7 @@ fn error_messages(source: &str, name: &str) -> Vec<String> {
     let start = source[..declaration]
         .rfind("#[derive(")
         .expect("error type should have a derive attribute");
-    let len = source[declaration..]
-        .find("\n}")
-        .expect("error type should have a closing brace");
+    let len = source[declaration..].find("\n}").expect("error type should have a closing brace");
     source[start..declaration + len]
         .split("#[error(")
         .skip(1)
@@ -75,13 +70,10 @@ fn error_messages(source: &str, name: &str) -> Vec<String> {
 /// used.
 fn key_phrase(message: &str) -> String {
     let without_hint = message.split(';').next().unwrap_or_default();
-    let literals = without_hint
-        .split('{')
-        .enumerate()
-        .map(|(index, part)| match index {
-            0 => part,
-            _ => part.split_once('}').map_or("", |(_, rest)| rest),
-        });
+    let literals = without_hint.split('{').enumerate().map(|(index, part)| match index {
+        0 => part,
+        _ => part.split_once('}').map_or("", |(_, rest)| rest),
+    });
     let phrases: Vec<&str> = literals
         .flat_map(|literal| literal.split(": "))
         .map(|phrase| phrase.trim_matches([' ', ',', '(', ')']))
@@ -99,9 +91,7 @@ fn to_format_string(message: &str) -> String {
         let word = word.trim_end_matches(',');
         word.chars().all(|letter| letter.is_ascii_uppercase())
     };
-    let words = message
-        .split(' ')
-        .map(|word| if is_placeholder(word) { "{}" } else { word });
+    let words = message.split(' ').map(|word| if is_placeholder(word) { "{}" } else { word });
     words.collect::<Vec<_>>().join(" ")
 }
 
@@ -116,9 +106,7 @@ fn server_sources() -> String {
         "library/wal",
         "library/net",
     ];
-    let paths = crates
-        .iter()
-        .flat_map(|name| files(format!("{name}/src"), "rs"));
+    let paths = crates.iter().flat_map(|name| files(format!("{name}/src"), "rs"));
     paths.map(read_source).collect()
 }
 
@@ -169,9 +157,8 @@ fn no_message_advises_deleting_data() {
         "then its data",
         "choose another directory",
     ] {
-        let context = sources
-            .find(advice)
-            .map(|at| &sources[at.saturating_sub(100)..at + advice.len()]);
+        let context =
+            sources.find(advice).map(|at| &sources[at.saturating_sub(100)..at + advice.len()]);
         assert_eq!(context, None);
     }
 }

@@ -20,10 +20,7 @@ pub fn files(dir: impl AsRef<Path>, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(root().join(dir)).expect("directory should exist") {
         let path = entry.expect("directory should be readable").path();
-        if ["target", "node_modules", "labs/work"]
-            .iter()
-            .any(|name| path.ends_with(name))
-        {
+        if ["target", "node_modules", "labs/work"].iter().any(|name| path.ends_with(name)) {
             continue;
         } else if path.is_dir() {
             found.extend(files(path, extension));

@@ -8,20 +8,11 @@ use crate::repository::{files, read, root};
 const OPTIONAL: [&str; 4] = ["admin", "dashboard", "testing", "tools"];
 
 /// The parts of a path that identify tests, examples and benchmarks.
-const EXCLUDED: [&str; 6] = [
-    "test.rs",
-    "tests.rs",
-    "test/",
-    "tests/",
-    "/examples/",
-    "/benches/",
-];
+const EXCLUDED: [&str; 6] = ["test.rs", "tests.rs", "test/", "tests/", "/examples/", "/benches/"];
 
 /// Returns whether the file is part of the library that a user compiles.
 fn is_counted(path: &Path) -> bool {
-    let path = path
-        .strip_prefix(root())
-        .expect("path should be under the root");
+    let path = path.strip_prefix(root()).expect("path should be under the root");
     let is_optional = |name| path.starts_with(Path::new("library").join(name));
     let text = path.to_string_lossy().replace('\\', "/");
     !OPTIONAL.iter().any(is_optional) && !EXCLUDED.iter().any(|part| text.contains(part))
@@ -54,16 +45,10 @@ fn readmes_state_the_library_and_core_sizes_to_the_nearest_100_lines() {
             "README.md",
             format!("The library has {library} lines, including the {core}-line Raft core"),
         ),
-        (
-            "README.zh-CN.md",
-            format!("整个库约 {library} 行，其中 Raft 核心约 {core} 行"),
-        ),
+        ("README.zh-CN.md", format!("整个库约 {library} 行，其中 Raft 核心约 {core} 行")),
         ("README.md", format!("| Little Raft | {library} |")),
         ("README.zh-CN.md", format!("| Little Raft | {library} |")),
     ] {
-        assert!(
-            read(readme).contains(&claim),
-            "{readme} should contain {claim:?}"
-        );
+        assert!(read(readme).contains(&claim), "{readme} should contain {claim:?}");
     }
 }

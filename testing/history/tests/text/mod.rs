@@ -15,13 +15,10 @@ fn operation(row: &str) -> Operation {
     let words: Vec<&str> = request.split(' ').collect();
     let call = match words[3..] {
         ["get"] => Call::Get,
-        ["put", value] => Call::Put {
-            value: number(value),
-        },
-        ["swap", expected, value] => Call::CompareAndSwap {
-            expected: content(expected),
-            value: number(value),
-        },
+        ["put", value] => Call::Put { value: number(value) },
+        ["swap", expected, value] => {
+            Call::CompareAndSwap { expected: content(expected), value: number(value) }
+        }
         _ => panic!("invalid operation: {row}"),
     };
     Operation {

@@ -22,10 +22,7 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
     if !world.faults.are_active {
         return;
     }
-    let ids: Vec<u64> = world
-        .running()
-        .filter(|id| world.serves_clients(*id))
-        .collect();
+    let ids: Vec<u64> = world.running().filter(|id| world.serves_clients(*id)).collect();
     if !ids.is_empty() {
         let id = world.random.pick(&ids);
         if is_commit_overdue(world) {
@@ -37,19 +34,13 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
             world.send_request_to(id);
         }
     }
-    if let Some(id) = world
-        .joiners()
-        .last()
-        .filter(|id| world.submission(*id).is_some())
+    if let Some(id) = world.joiners().last().filter(|id| world.submission(*id).is_some())
         && world.random.chance_permille(100)
     {
         world.reach("request submitted to a joining replica");
         world.request_command(id);
     }
-    let interval_max = world
-        .disks
-        .as_ref()
-        .map_or(40 * MILLI, Disks::request_interval_max);
+    let interval_max = world.disks.as_ref().map_or(40 * MILLI, Disks::request_interval_max);
     let after = world.random.between(MILLI, interval_max);
     world.enqueue(after, SimEvent::Request);
 }

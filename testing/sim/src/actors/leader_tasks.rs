@@ -18,9 +18,7 @@ pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
     let Some(leader_tasks) = world.application.leader_tasks.clone() else {
         return;
     };
-    let running = world
-        .running()
-        .filter(|id| !world.hosts[id].setup.is_witness);
+    let running = world.running().filter(|id| !world.hosts[id].setup.is_witness);
     for id in running.collect::<Vec<_>>() {
         let running = world.member(id);
         let progress = running.progress();
@@ -39,10 +37,7 @@ pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
             None => {
                 let leader_tasks = leader_tasks.clone();
                 let find = move |probe: &Probe<M>| leader_tasks(&probe.machine());
-                RunningTasks::new(
-                    term,
-                    world.with_replica(id, |_, replica| replica.read(find)),
-                )
+                RunningTasks::new(term, world.with_replica(id, |_, replica| replica.read(find)))
             }
         };
         world.member(id).leader_tasks = Some(tasks);

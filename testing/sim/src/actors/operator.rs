@@ -24,10 +24,7 @@ pub(crate) fn supervise(world: &mut World<'_, impl Simulated>) {
         let members = world.members();
         // Its only contact may have been removed.
         if world.now > restart_at && !members.is_empty() && world.hosts[&id].is_joining() {
-            world
-                .operator
-                .joins
-                .insert(id, world.now + JOIN_RETRY_NANOS);
+            world.operator.joins.insert(id, world.now + JOIN_RETRY_NANOS);
             world.host(id).setup.join_at = members;
             world.kill(id);
         }
@@ -64,13 +61,7 @@ fn correct_addresses(world: &mut World<'_, impl Simulated>) {
         let is_relevant = world.can_move() || world.hosts[&member.id.0].running.is_none();
         (is_relevant && actual != member.address).then_some(Change::SetAddress(member.id, actual))
     };
-    let changes: Vec<_> = world
-        .checks
-        .members()
-        .members
-        .iter()
-        .filter_map(correction)
-        .collect();
+    let changes: Vec<_> = world.checks.members().members.iter().filter_map(correction).collect();
     if changes.is_empty() || !world.operator.changes.is_empty() {
         return;
     }
@@ -150,11 +141,7 @@ pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
     let (ended, remaining): (Vec<_>, Vec<_>) = all.partition(|change| change.pending.is_ready());
     world.operator.changes = remaining;
     for ended in ended {
-        let PendingChange {
-            if_version,
-            replaces,
-            pending,
-        } = ended;
+        let PendingChange { if_version, replaces, pending } = ended;
         world.operator.last_change = world.now;
         let Ok(members) = pending.wait() else {
             continue;
@@ -178,14 +165,8 @@ fn record_members(world: &mut World<'_, impl Simulated>, membership: &Membership
         |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
     let points = [
         (membership.timing.is_some(), "cluster-wide timeouts set"),
-        (
-            membership.members.iter().any(|member| member.priority > 0),
-            "member priority set",
-        ),
-        (
-            membership.members.iter().any(is_permanent_learner),
-            "permanent learner present",
-        ),
+        (membership.members.iter().any(|member| member.priority > 0), "member priority set"),
+        (membership.members.iter().any(is_permanent_learner), "permanent learner present"),
     ];
     for (is_reached, point) in points {
         if is_reached {
@@ -209,11 +190,7 @@ pub(crate) fn poll_transfers(world: &mut World<'_, impl Simulated>) {
         };
         world.reach("leadership transfer completed");
         let former = transfer.former_leader;
-        let first_term = if former == Some(leader.0) {
-            transfer.term + 1
-        } else {
-            0
-        };
+        let first_term = if former == Some(leader.0) { transfer.term + 1 } else { 0 };
         let mut leaders = world.leaders.range(first_term..);
         if !leaders.any(|(_, known)| *known == leader.0) {
             let text = format!(

@@ -24,11 +24,7 @@ impl Checks {
 
     fn has_successor(&self, members: &Membership, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let last = self.committed.last_position();
-        let healthy = || {
-            self.replicas
-                .values()
-                .filter(|replica| is_healthy(replica.id))
-        };
+        let healthy = || self.replicas.values().filter(|replica| is_healthy(replica.id));
         let mut candidates = healthy().filter(|replica| members.may_lead(replica.id));
         candidates.any(|replica| {
             replica.durable.log().holds(last)
@@ -62,21 +58,13 @@ impl ReplicaModel {
 
 /// Returns all memberships that can result from `membership` through automatic promotions.
 fn with_promotions(membership: Membership) -> Vec<Membership> {
-    let waiting = membership
-        .members
-        .iter()
-        .filter(|member| member.promote_when_caught_up);
+    let waiting = membership.members.iter().filter(|member| member.promote_when_caught_up);
     let waiting: Vec<ReplicaId> = waiting.map(|member| member.id).collect();
     let mut all = vec![membership];
     for id in waiting {
         let promoted = |membership: &Membership| {
             let stable = membership.leave_joint();
-            Some(
-                stable
-                    .with_changes(&membership.promotion(id))
-                    .ok()?
-                    .leave_joint(),
-            )
+            Some(stable.with_changes(&membership.promotion(id)).ok()?.leave_joint())
         };
         let mut others = all.iter().filter_map(promoted).collect();
         all.append(&mut others);

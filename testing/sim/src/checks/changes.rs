@@ -32,9 +32,7 @@ impl Changes {
             self.committed.insert(0, log.base.membership.clone());
         }
         for (index, membership) in &log.changes {
-            let term = log
-                .term_at(*index)
-                .expect("membership should be in the log");
+            let term = log.term_at(*index).expect("membership should be in the log");
             let position = LogId::new(*index, term);
             self.seen.entry(position).or_insert(membership.clone());
         }
@@ -48,9 +46,7 @@ impl Changes {
     /// Returns whether a committed membership has removed this data directory after its admission.
     pub(super) fn has_removed(&self, id: MemberId) -> bool {
         let listings = self.committed.values().map(|members| members.contains(id));
-        listings
-            .skip_while(|is_listed| !is_listed)
-            .any(|is_listed| !is_listed)
+        listings.skip_while(|is_listed| !is_listed).any(|is_listed| !is_listed)
     }
 
     /// Records that this entry is committed. If it is a membership, returns the previous one.
@@ -117,11 +113,9 @@ impl Changes {
             ensure(committed.contains(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
-            ensure(
-                committed.has_earlier_in_term(position),
-                "change after commit",
-                || format!("{position} changes the membership before a commit in its term"),
-            )?;
+            ensure(committed.has_earlier_in_term(position), "change after commit", || {
+                format!("{position} changes the membership before a commit in its term")
+            })?;
         }
         Ok(())
     }
@@ -152,10 +146,7 @@ fn check_voters(position: LogId, before: &Membership, after: &Membership) -> Res
 
 fn check_addresses(position: LogId, membership: &Membership) -> Result<(), Violation> {
     // A member that is leaving has released its address.
-    let members = membership
-        .members
-        .iter()
-        .filter(|member| member.next_role.is_some());
+    let members = membership.members.iter().filter(|member| member.next_role.is_some());
     let addresses: BTreeSet<&String> = members.clone().map(|member| &member.address).collect();
     let are_distinct = addresses.len() == members.count();
     ensure(are_distinct, "addresses", || {

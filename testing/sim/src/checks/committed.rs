@@ -29,10 +29,7 @@ pub(super) struct Committed {
 impl Committed {
     /// Records the log of the bootstrapping replica, which counts as committed without a majority.
     pub(super) fn set_initial(&mut self, last: LogId) {
-        let entry = CommittedEntry {
-            term: last.term,
-            commit_term: 0,
-        };
+        let entry = CommittedEntry { term: last.term, commit_term: 0 };
         self.entries = vec![entry; last.index as usize];
         self.initial_index = last.index;
     }
@@ -42,9 +39,9 @@ impl Committed {
     }
 
     pub(super) fn last_position(&self) -> LogId {
-        self.entries.last().map_or_else(LogId::default, |entry| {
-            LogId::new(self.last_index(), entry.term)
-        })
+        self.entries
+            .last()
+            .map_or_else(LogId::default, |entry| LogId::new(self.last_index(), entry.term))
     }
 
     /// Returns whether this position is committed. The position before the first entry always
@@ -53,9 +50,7 @@ impl Committed {
         let Some(offset) = position.index.checked_sub(1) else {
             return true;
         };
-        self.entries
-            .get(offset as usize)
-            .is_some_and(|entry| entry.term == position.term)
+        self.entries.get(offset as usize).is_some_and(|entry| entry.term == position.term)
     }
 
     /// Returns whether an earlier entry of the same term is committed.
@@ -71,26 +66,20 @@ impl Committed {
     pub(super) fn check_leader_completeness(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let base = raft.base().index;
-        ensure(
-            self.initial_index == 0 || base > 0,
-            "leader completeness",
-            || format!("{} is leader without the initial state", step.id),
-        )?;
+        ensure(self.initial_index == 0 || base > 0, "leader completeness", || {
+            format!("{} is leader without the initial state", step.id)
+        })?;
         for (index, &CommittedEntry { term, commit_term }) in (1..).zip(&self.entries) {
             let has_entry = index < base || raft.term_at(index) == Some(term);
-            ensure(
-                has_entry || commit_term >= raft.term(),
-                "leader completeness",
-                || {
-                    let id = step.id;
-                    let leader_term = raft.term();
-                    let actual = raft.term_at(index);
-                    format!(
-                        "{id} is leader of term {leader_term} but lacks {index}@{term}, committed \
+            ensure(has_entry || commit_term >= raft.term(), "leader completeness", || {
+                let id = step.id;
+                let leader_term = raft.term();
+                let actual = raft.term_at(index);
+                format!(
+                    "{id} is leader of term {leader_term} but lacks {index}@{term}, committed \
                          in term {commit_term} (its term at that index: {actual:?})",
-                    )
-                },
-            )?;
+                )
+            })?;
         }
         Ok(())
     }
@@ -107,10 +96,7 @@ impl Committed {
         let seen = self.seen.entry((id, incarnation)).or_default();
         let from = (*seen + 1).max(raft.base().index);
         ensure(raft.commit_index() >= *seen, "committed", || {
-            format!(
-                "commit index of {id} decreased from {seen} to {}",
-                raft.commit_index()
-            )
+            format!("commit index of {id} decreased from {seen} to {}", raft.commit_index())
         })?;
         *seen = raft.commit_index();
         let mut new = Vec::new();
@@ -128,10 +114,7 @@ impl Committed {
                     format!("{id} committed {index}, but no replica committed the preceding entry")
                 })?;
                 let term = term.expect("committed entry should be in the log");
-                self.entries.push(CommittedEntry {
-                    term,
-                    commit_term: raft.term(),
-                });
+                self.entries.push(CommittedEntry { term, commit_term: raft.term() });
                 new.push(LogId::new(index, term));
             }
         }

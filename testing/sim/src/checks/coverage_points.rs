@@ -79,10 +79,7 @@ impl CoveragePoints {
     }
 
     pub(super) fn record_message(&mut self, message: &Message) {
-        let term = self
-            .last_states
-            .get(&message.to.replica)
-            .map_or(0, |last| last.term);
+        let term = self.last_states.get(&message.to.replica).map_or(0, |last| last.term);
         self.reach_if(message.term < term, "message with a stale term received");
     }
 
@@ -96,10 +93,7 @@ impl CoveragePoints {
             let is_replaced = new.is_promoted && next.directory_id == Some(new.directory_id);
             self.reach_if(is_replaced, "directory replaced by joint consensus");
             let is_dropped = next.replacement.is_none() && next.directory_id == member.directory_id;
-            self.reach_if(
-                is_dropped,
-                "replacement dropped after the old directory returned",
-            );
+            self.reach_if(is_dropped, "replacement dropped after the old directory returned");
         }
     }
 
@@ -165,23 +159,12 @@ impl CoveragePoints {
             is_deposed && term == before.term,
             "leader stepped down without a term change",
         );
-        self.reach_if(
-            is_deposed && before.is_joint,
-            "leader lost during joint membership",
-        );
+        self.reach_if(is_deposed && before.is_joint, "leader lost during joint membership");
         if state == State::Candidate {
             let first = *self.candidates.entry(term).or_insert(id);
             self.reach_if(first != id, "two candidates in one term");
         }
         let is_joint = raft.membership().is_joint();
-        self.last_states.insert(
-            id,
-            LastState {
-                term,
-                state: Some(state),
-                is_joint,
-                ..before
-            },
-        );
+        self.last_states.insert(id, LastState { term, state: Some(state), is_joint, ..before });
     }
 }

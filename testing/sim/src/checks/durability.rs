@@ -17,9 +17,7 @@ impl Checks {
         committed: LogId,
     ) -> Result<(), Violation> {
         let holds = |id| self.has_stored(id, committed);
-        let is_durable = members
-            .iter()
-            .any(|membership| has_quorum(membership, holds));
+        let is_durable = members.iter().any(|membership| has_quorum(membership, holds));
         ensure(is_durable, "durability", || {
             let ids = self.replicas.values().map(|replica| replica.id);
             let holders: Vec<_> = ids.filter(|id| holds(*id)).collect();

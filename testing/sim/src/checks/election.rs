@@ -42,15 +42,9 @@ impl Election {
         let term = step.raft.term();
         let current = (replica.id, replica.incarnation);
         let before = self.leaders.insert(term, current);
-        ensure(
-            before.is_none_or(|before| before == current),
-            "election safety",
-            || {
-                format!(
-                    "{current:?} and {before:?} (id, incarnation) are both leader of term {term}"
-                )
-            },
-        )?;
+        ensure(before.is_none_or(|before| before == current), "election safety", || {
+            format!("{current:?} and {before:?} (id, incarnation) are both leader of term {term}")
+        })?;
         if before.is_none() {
             self.check_votes(step)?;
         }

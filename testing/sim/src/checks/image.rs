@@ -30,9 +30,7 @@ impl LogImage {
     }
 
     pub(super) fn from_restored(restored: &Restored) -> Self {
-        let Restored {
-            base, terms, last, ..
-        } = restored;
+        let Restored { base, terms, last, .. } = restored;
         let mut runs = terms.iter().peekable();
         let mut term = base.position.term;
         let term_at = |index| {
@@ -72,8 +70,7 @@ impl LogImage {
     pub(super) fn reset_to(&mut self, base: &SnapshotMeta) {
         let LogId { index, term } = base.position;
         if self.term_at(index) == Some(term) {
-            self.terms
-                .drain(..(index - self.base.position.index) as usize);
+            self.terms.drain(..(index - self.base.position.index) as usize);
             self.changes = self.changes.split_off(&(index + 1));
         } else {
             self.terms.clear();
@@ -148,15 +145,10 @@ impl LogImage {
 
 impl fmt::Display for LogImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            hard_state, base, ..
-        } = self;
+        let Self { hard_state, base, .. } = self;
         let from = base.position;
         let last = self.last();
-        write!(
-            f,
-            "{hard_state:?} and the entries after {from} up to {last}, with terms "
-        )?;
+        write!(f, "{hard_state:?} and the entries after {from} up to {last}, with terms ")?;
         write!(f, "{:?}, with {:?}", self.terms, self.membership())
     }
 }

@@ -119,17 +119,9 @@ impl Leadership {
         if membership.ids().eq(self.peers.iter().map(|peer| peer.id)) {
             return;
         }
-        let new = |id| Peer {
-            id,
-            process: 0,
-            received_at: now,
-            matched: 0,
-            transfer: 0,
-            estimate: 0,
-        };
-        let peers = membership
-            .ids()
-            .map(|id| self.peer(id).copied().unwrap_or(new(id)));
+        let new =
+            |id| Peer { id, process: 0, received_at: now, matched: 0, transfer: 0, estimate: 0 };
+        let peers = membership.ids().map(|id| self.peer(id).copied().unwrap_or(new(id)));
         self.peers = peers.collect();
     }
 
@@ -151,8 +143,7 @@ impl Leadership {
             if id == raft.config().id {
                 raft.durable_index() >= index
             } else {
-                self.peer(id)
-                    .is_some_and(|peer| (index..=last).contains(&peer.matched))
+                self.peer(id).is_some_and(|peer| (index..=last).contains(&peer.matched))
             }
         };
         let is_committable =

@@ -54,10 +54,7 @@ impl Matching {
         };
         self.check_times(step, LogId::new(previous_index, previous_term), write)?;
         for entry in write.entries.iter() {
-            let seen = WrittenEntry {
-                fingerprint: self.fingerprint(entry),
-                previous_term,
-            };
+            let seen = WrittenEntry { fingerprint: self.fingerprint(entry), previous_term };
             let known = *self.entries.entry(entry.position).or_insert(seen);
             ensure(known == seen, "log matching", || {
                 let position = entry.position;
@@ -109,14 +106,8 @@ pub(super) fn check_terms(step: &Step<'_>, log: &LogImage) -> Result<(), Violati
     let last = log.last();
     let first = raft.base().index.max(log.base.position.index);
     let mismatch = (first..=last.index).find(|&index| log.term_at(index) != raft.term_at(index));
-    ensure(
-        mismatch.is_none() && raft.last() == last,
-        "log matches disk",
-        || {
-            let id = step.id;
-            format!(
-                "{id}: the in-memory term at {mismatch:?} differs from the term that was written"
-            )
-        },
-    )
+    ensure(mismatch.is_none() && raft.last() == last, "log matches disk", || {
+        let id = step.id;
+        format!("{id}: the in-memory term at {mismatch:?} differs from the term that was written")
+    })
 }

@@ -83,10 +83,7 @@ pub(crate) struct Checks {
 
 impl Checks {
     pub(crate) fn new(has_disk_faults: bool) -> Self {
-        Self {
-            has_disk_faults,
-            ..Self::default()
-        }
+        Self { has_disk_faults, ..Self::default() }
     }
 
     /// Returns the highest index in any log.
@@ -102,9 +99,7 @@ impl Checks {
 
     /// Returns the model of a data directory, if it is the last one on which its replica ran.
     fn model(&self, id: MemberId) -> Option<&ReplicaModel> {
-        self.replicas
-            .get(&id.replica)
-            .filter(|replica| replica.id == id)
+        self.replicas.get(&id.replica).filter(|replica| replica.id == id)
     }
 
     /// Records that a replica has started from the log on its disk.
@@ -158,9 +153,7 @@ impl Checks {
 
     /// Returns whether the cluster may depend on data that this replica has lost.
     pub(crate) fn is_lost(&self, id: u64) -> bool {
-        self.replicas
-            .get(&ReplicaId(id))
-            .is_some_and(|replica| replica.is_lost)
+        self.replicas.get(&ReplicaId(id)).is_some_and(|replica| replica.is_lost)
     }
 
     /// Returns whether any committed membership lists this data directory.
@@ -189,14 +182,11 @@ impl Checks {
         let is_for_predecessor = self.model(message.to).is_none();
         if is_for_predecessor {
             let is_lost = self.former.contains_key(&message.to);
-            return self
-                .coverage_points
-                .reach_if(is_lost, "message for a lost directory received");
+            return self.coverage_points.reach_if(is_lost, "message for a lost directory received");
         }
         let sender = self.model(message.from);
         let is_earlier = sender.is_some_and(|replica| replica.process != message.process);
-        self.coverage_points
-            .reach_if(is_earlier, "message from an earlier process received");
+        self.coverage_points.reach_if(is_earlier, "message from an earlier process received");
         self.leading.record_message(now, message);
         self.coverage_points.record_message(message);
     }
@@ -206,10 +196,7 @@ impl Checks {
         if !self.has_disk_faults {
             self.check_dropped(step)?;
         }
-        let replica = self
-            .replicas
-            .get_mut(&step.id)
-            .expect("replica should be known");
+        let replica = self.replicas.get_mut(&step.id).expect("replica should be known");
         step.raft.check_invariants();
         // A single step can commit entries and then change the membership, so an entry may have
         // been committed under either the previous membership or a new membership.
@@ -236,13 +223,11 @@ impl Checks {
                 self.check_durable(&members, position)?;
             }
             if let Some(before) = self.changes.record_commit(position) {
-                self.coverage_points
-                    .record_change(&before, self.changes.newest());
+                self.coverage_points.record_change(&before, self.changes.newest());
             }
             self.coverage_points.record_commit(step, position);
         }
-        self.changes
-            .check_step(step, &replica.logical, &self.committed)?;
+        self.changes.check_step(step, &replica.logical, &self.committed)?;
         if !self.has_disk_faults {
             self.leading.check_step(step, replica)?;
         }
@@ -262,10 +247,7 @@ impl Checks {
         let disk = replica.durable.log();
         // Skip the check if the term on disk has advanced, because entries from the leader of the
         // later term may have overwritten the acknowledged entries in the same sync.
-        if sends
-            .iter()
-            .all(|reply| reply.term < disk.hard_state.current_term)
-        {
+        if sends.iter().all(|reply| reply.term < disk.hard_state.current_term) {
             Ok(())
         } else {
             persistence::check(sends, &disk)

@@ -31,18 +31,12 @@ pub(super) fn check_vote(
     let holds = after.current_term > before.current_term
         || after.current_term == before.current_term && is_first;
     ensure(holds, "one vote per term", || {
-        format!(
-            "hard state of {} changed from {before:?} to {after:?}",
-            step.id
-        )
+        format!("hard state of {} changed from {before:?} to {after:?}", step.id)
     })
 }
 
 fn is_persisted(disk: &LogImage, message: &Message) -> bool {
-    let vote = disk
-        .hard_state
-        .voted_for
-        .filter(|_| disk.hard_state.current_term == message.term);
+    let vote = disk.hard_state.voted_for.filter(|_| disk.hard_state.current_term == message.term);
     let has_voted = |candidate| vote == Some(candidate);
     match &message.body {
         Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),

@@ -18,11 +18,7 @@ pub(super) fn new_voters(membership: &Membership) -> impl Iterator<Item = Member
         let directory_id = promoted.map(|new| new.directory_id).or(member.directory_id);
         MemberId::new(member.id, directory_id.unwrap_or(0))
     };
-    membership
-        .members
-        .iter()
-        .filter(|member| member.next_role == Some(Role::Voter))
-        .map(directory)
+    membership.members.iter().filter(|member| member.next_role == Some(Role::Voter)).map(directory)
 }
 
 /// Returns whether `holds` is true for a majority of the voters. A joint membership requires a

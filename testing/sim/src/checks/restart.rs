@@ -49,9 +49,7 @@ impl ExpectedContent {
         if self.is_known && self.difference.is_none() {
             let differs = !self.is_possible_after_crash(log, &found);
             let text = || format!("the disk held {log}, but startup found {found}");
-            self.difference = differs
-                .then(text)
-                .or_else(|| self.changed_entry(&restored.tail));
+            self.difference = differs.then(text).or_else(|| self.changed_entry(&restored.tail));
         }
         self.is_known = true;
         self.found = found;
@@ -94,12 +92,8 @@ impl ExpectedContent {
 
     fn changed_entry(&self, found: &[Entry]) -> Option<String> {
         let written = |entry: &Entry| self.entries.get(&entry.position);
-        let mut pairs = found
-            .iter()
-            .filter_map(|entry| Some((entry, written(entry)?)));
+        let mut pairs = found.iter().filter_map(|entry| Some((entry, written(entry)?)));
         let (found, written) = pairs.find(|(found, written)| found != written)?;
-        Some(format!(
-            "startup found {found:?}, which was written as {written:?}"
-        ))
+        Some(format!("startup found {found:?}, which was written as {written:?}"))
     }
 }

@@ -22,13 +22,8 @@ impl Checks {
         let position = base.position;
         let full = self.replicas.values().filter(|replica| !replica.is_witness);
         let holds = |replica: &&ReplicaModel| {
-            let former = self
-                .former
-                .keys()
-                .filter(|id| id.replica == replica.id.replica);
-            former
-                .chain([&replica.id])
-                .any(|id| self.has_stored(*id, position))
+            let former = self.former.keys().filter(|id| id.replica == replica.id.replica);
+            former.chain([&replica.id]).any(|id| self.has_stored(*id, position))
         };
         let holders = full.filter(holds).count();
         let needed = self
@@ -51,10 +46,7 @@ impl Checks {
 /// the smaller result is returned.
 fn required_copies(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
-        let voters = membership
-            .members
-            .iter()
-            .filter(|member| role(member) == Some(Role::Voter));
+        let voters = membership.members.iter().filter(|member| role(member) == Some(Role::Voter));
         let full = voters.clone().filter(|member| !member.witness).count();
         voters.count().div_ceil(2).min(full)
     };

@@ -44,11 +44,7 @@ impl History {
     /// Records the result of a read that started at `invoked_at`.
     pub(crate) fn record_read(&mut self, invoked_at: u64, applied: u64) {
         let completed_at = self.now;
-        self.reads.push(Read {
-            invoked_at,
-            completed_at,
-            applied,
-        });
+        self.reads.push(Read { invoked_at, completed_at, applied });
     }
 
     /// Checks the whole history. All replicas agree on the order of commands, so the value that
@@ -60,29 +56,15 @@ impl History {
         for (index, tag) in ledger.commands() {
             let (invoked_at, completed_at) = self.commands[&tag];
             let call = Call::Put { value: tag };
-            history.push(operation(
-                history.len(),
-                call,
-                invoked_at,
-                completed_at,
-                value,
-            ));
+            history.push(operation(history.len(), call, invoked_at, completed_at, value));
             value = Content(Some(tag));
             writes.push((index, value));
         }
         for read in &self.reads {
             let seen = writes.partition_point(|(index, _)| *index <= read.applied);
-            let found = seen
-                .checked_sub(1)
-                .map_or(Content(None), |last| writes[last].1);
+            let found = seen.checked_sub(1).map_or(Content(None), |last| writes[last].1);
             let completed_at = Some(read.completed_at);
-            history.push(operation(
-                history.len(),
-                Call::Get,
-                read.invoked_at,
-                completed_at,
-                found,
-            ));
+            history.push(operation(history.len(), Call::Get, read.invoked_at, completed_at, found));
         }
         check(history).map_err(|violation| with_context(*violation))
     }
@@ -112,10 +94,7 @@ fn with_context(mut violation: littleraft_history::Violation) -> Violation {
     let before = violation.at.saturating_sub(OPERATIONS_SHOWN);
     violation.history.drain(..before);
     violation.at -= before;
-    Violation {
-        invariant: "linearizability",
-        description: violation.to_string(),
-    }
+    Violation { invariant: "linearizability", description: violation.to_string() }
 }
 
 #[cfg(test)]
@@ -145,9 +124,7 @@ mod tests {
         assert_eq!(history.check(&ledger), Ok(()));
         history.now = 20;
         history.record_read(11, 4);
-        let violation = history
-            .check(&ledger)
-            .expect_err("second read should be stale");
+        let violation = history.check(&ledger).expect_err("second read should be stale");
         assert_eq!(violation.invariant, "linearizability");
     }
 }

@@ -155,14 +155,9 @@ impl<M: Simulated> Clients<M> {
             _ => {
                 let with_short_timeout =
                     submission.with_timeout(Duration::from_millis(random.between(1, 500)));
-                let submission = if random.chance_permille(200) {
-                    with_short_timeout
-                } else {
-                    submission
-                };
-                let term = random
-                    .chance_permille(300)
-                    .then(|| submission.term + random.below(2));
+                let submission =
+                    if random.chance_permille(200) { with_short_timeout } else { submission };
+                let term = random.chance_permille(300).then(|| submission.term + random.below(2));
                 self.command(replica, random, submission, term, workload)
             }
         };
@@ -173,11 +168,7 @@ impl<M: Simulated> Clients<M> {
     pub(crate) fn read_linearizable(&mut self, replica: &Replica<Probe<M>>) {
         let pending = replica.read(Probe::visible_index);
         let invoked_at = self.history.now;
-        let read = Operation::Linearizable {
-            invoked_at,
-            committed: self.committed,
-            pending,
-        };
+        let read = Operation::Linearizable { invoked_at, committed: self.committed, pending };
         self.pending.push(read);
     }
 
@@ -206,10 +197,7 @@ impl<M: Simulated> Clients<M> {
     /// Sends a read that must observe a given index, which may not be committed yet.
     fn read_by_token(&mut self, replica: &Replica<Probe<M>>, random: &mut Random) -> Operation<M> {
         let index = random.between(self.max_acknowledged / 2, self.max_acknowledged + 3);
-        Operation::Read(Read::ByToken(
-            index,
-            replica.read_at_least(index, Probe::visible_index),
-        ))
+        Operation::Read(Read::ByToken(index, replica.read_at_least(index, Probe::visible_index)))
     }
 
     /// Proposes a command that is not restricted to a term.
@@ -236,8 +224,7 @@ impl<M: Simulated> Clients<M> {
         let mut options = ProposeOptions::new().timeout(submission.timeout);
         options.term = term;
         let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
-        self.submissions
-            .insert(tag, submission.with_required_term(term));
+        self.submissions.insert(tag, submission.with_required_term(term));
         Operation::Command { tag, term, pending }
     }
 
@@ -254,10 +241,7 @@ impl<M: Simulated> Clients<M> {
         let Some(session) = session else {
             return Operation::Register(submission, replica.register_session());
         };
-        let recent = self
-            .acknowledged
-            .values()
-            .nth_back(random.below(8) as usize);
+        let recent = self.acknowledged.values().nth_back(random.below(8) as usize);
         let duplicate = recent.filter(|_| random.chance_permille(100));
         let request = match (self.retry_queue.pop(), duplicate) {
             (Some(retry), _) => {
@@ -274,11 +258,7 @@ impl<M: Simulated> Clients<M> {
         };
         let options = ProposeOptions::new().request_id(request.id);
         let pending = replica.propose_with(request.command.clone(), options);
-        Operation::SessionCommand {
-            request,
-            submission,
-            pending,
-        }
+        Operation::SessionCommand { request, submission, pending }
     }
 
     /// Checks all completed operations.
@@ -303,21 +283,15 @@ impl<M: Simulated> Clients<M> {
                 }
                 Err(error) => self.record_failure(tag, error),
             },
-            Operation::SessionCommand {
-                request,
-                submission,
-                pending,
-            } => self.complete_attempt(request, submission, pending.wait()),
+            Operation::SessionCommand { request, submission, pending } => {
+                self.complete_attempt(request, submission, pending.wait())
+            }
             Operation::Register(_, pending) => {
                 if let Ok(session) = pending.wait() {
                     self.session = Some(session);
                 }
             }
-            Operation::Linearizable {
-                invoked_at,
-                committed,
-                pending,
-            } => {
+            Operation::Linearizable { invoked_at, committed, pending } => {
                 if let Ok(applied) = pending.wait() {
                     if applied < committed {
                         let text = format!(
@@ -350,10 +324,7 @@ impl<M: Simulated> Clients<M> {
                     self.counts.reads += 1;
                     self.reached.push(served);
                 }
-                Err(Violation {
-                    invariant,
-                    description,
-                }) => self.violate(invariant, description),
+                Err(Violation { invariant, description }) => self.violate(invariant, description),
             },
         }
     }
@@ -391,10 +362,8 @@ impl<M: Simulated> Clients<M> {
                 self.retry_queue.push(request);
             }
             Err(error) => {
-                let text = format!(
-                    "{} returned \"{error}\" without a cause",
-                    submission.incarnation
-                );
+                let text =
+                    format!("{} returned \"{error}\" without a cause", submission.incarnation);
                 self.violate("sessions", text);
             }
         }
@@ -433,8 +402,7 @@ impl<M: Simulated> Clients<M> {
             return;
         };
         if at.term > self.submissions[&tag].term {
-            self.reached
-                .push("command applied in a later term than it was submitted");
+            self.reached.push("command applied in a later term than it was submitted");
         }
         let Some(wanted) = wanted else { return };
         self.reached.push("conditional command applied");
@@ -481,23 +449,14 @@ impl<M: Simulated> Clients<M> {
             self.violate("durability", text);
         }
         let mut ledger = self.ledger.lock();
-        let misreported = self
-            .not_applied
-            .iter()
-            .find(|tag| ledger.find(**tag).is_some());
+        let misreported = self.not_applied.iter().find(|tag| ledger.find(**tag).is_some());
         if let Some(tag) = misreported {
-            let text = format!(
-                "{} was reported as not applied, but it was applied",
-                ledger.show(*tag)
-            );
+            let text =
+                format!("{} was reported as not applied, but it was applied", ledger.show(*tag));
             ledger.violate("outcome", text);
         }
         check_order(&self.submissions, &mut ledger);
-        if let Err(Violation {
-            invariant,
-            description,
-        }) = self.history.check(&ledger)
-        {
+        if let Err(Violation { invariant, description }) = self.history.check(&ledger) {
             ledger.violate(invariant, description);
         }
     }

@@ -25,21 +25,16 @@ impl Read {
     pub(crate) fn finish(self) -> Result<Option<&'static str>, Violation> {
         let (invariant, min_index, result) = match self {
             Self::ByToken(min_index, pending) => ("reads by token", min_index, pending.wait()),
-            Self::Stale(min_index, pending) => (
-                "stale reads",
-                min_index,
-                pending.wait().map(|read| read.applied),
-            ),
+            Self::Stale(min_index, pending) => {
+                ("stale reads", min_index, pending.wait().map(|read| read.applied))
+            }
         };
         match result {
             Ok(applied) if applied < min_index => {
                 let description = format!(
                     "a read observed index {applied}, but must observe at least {min_index}"
                 );
-                Err(Violation {
-                    invariant,
-                    description,
-                })
+                Err(Violation { invariant, description })
             }
             ended => Ok(ended.is_ok().then_some(invariant)),
         }

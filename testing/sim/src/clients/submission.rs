@@ -37,10 +37,7 @@ impl Submission {
 
     /// Returns this submission, optionally restricted to one term.
     pub(crate) fn with_required_term(self, required_term: Option<u64>) -> Self {
-        Self {
-            required_term,
-            ..self
-        }
+        Self { required_term, ..self }
     }
 }
 

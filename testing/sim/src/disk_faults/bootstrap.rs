@@ -117,9 +117,8 @@ fn check_stuck_bootstrap(
     let has_lost_nothing = candidates.is_empty()
         && world.bootstrap.state == InitialState::Empty
         && !faults.contains(&DiskFault::Corruption);
-    let has_quorum = candidates
-        .values()
-        .any(|checks| checks.can_make_progress_on(|id| world.is_intact(id)));
+    let has_quorum =
+        candidates.values().any(|checks| checks.can_make_progress_on(|id| world.is_intact(id)));
     let is_justified = !faults.is_empty() && !has_lost_nothing && !has_quorum;
     world.ensure(is_justified, "liveness", || {
         let reasons: Vec<_> = world.hosts.values().map(|host| &host.last_error).collect();
@@ -135,13 +134,9 @@ fn bootstrap_again(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
         stop_host(world, id);
         wipe_host(world, id);
     }
-    world
-        .queue
-        .cancel(|event| matches!(event, SimEvent::Arrive(..)));
+    world.queue.cancel(|event| matches!(event, SimEvent::Arrive(..)));
     world.bootstrap.wiped.clear();
     world.start_initial_members();
     let has_committed = await_first_commit(world)?;
-    world.ensure(has_committed, "liveness", || {
-        "empty members do not bootstrap a cluster".into()
-    })
+    world.ensure(has_committed, "liveness", || "empty members do not bootstrap a cluster".into())
 }

@@ -12,11 +12,7 @@ use crate::world::World;
 pub(super) fn diverge(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     let host = &world.hosts[&id];
     let has_state = host.running.is_some() && !host.setup.is_witness;
-    has_state
-        && host
-            .disk
-            .replace_file(DIVERGENCE_FILE.as_ref(), &[])
-            .is_ok()
+    has_state && host.disk.replace_file(DIVERGENCE_FILE.as_ref(), &[]).is_ok()
 }
 
 /// Reverts each undetected divergence. A divergence is never detected if no majority has the same

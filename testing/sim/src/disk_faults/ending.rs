@@ -123,15 +123,8 @@ fn check_stored_copy(world: &mut World<'_, impl Simulated>, id: u64) {
     let stored = OfflineWal::read(disk, LOG_DIR.as_ref(), Options::default());
     let stored = stored.ok().flatten();
     let directory_id = stored.as_ref().map(|log| log.identity().directory_id);
-    world.check_volume(
-        id,
-        directory_id,
-        stored.map_or(0, |log| log.restored().last),
-    );
-    if world.hosts[&id]
-        .last_error
-        .contains("this host was a member")
-    {
+    world.check_volume(id, directory_id, stored.map_or(0, |log| log.restored().last));
+    if world.hosts[&id].last_error.contains("this host was a member") {
         world.reach("bootstrap blocked by a member file");
     }
 }

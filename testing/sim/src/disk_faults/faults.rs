@@ -129,12 +129,7 @@ fn corrupt_file(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     }
     let host = world.hosts.get_mut(&id).expect("replica should exist");
     let is_joining = host.is_joining();
-    if !is_joining
-        && host
-            .running
-            .as_mut()
-            .is_none_or(|running| running.checkpoint().is_err())
-    {
+    if !is_joining && host.running.as_mut().is_none_or(|running| running.checkpoint().is_err()) {
         return false;
     }
     // A received snapshot may be the only local copy of acknowledged entries, and its loss
@@ -145,11 +140,7 @@ fn corrupt_file(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     paths.retain(|path| !is_joining || path.extension().is_none_or(|extension| extension != "wal"));
     let path: PathBuf = world.random.pick(&paths);
     let is_state = path.starts_with(MACHINE_DIR);
-    let kind = if is_state {
-        Corruption::Bit
-    } else {
-        world.random.pick(&Corruption::ALL)
-    };
+    let kind = if is_state { Corruption::Bit } else { world.random.pick(&Corruption::ALL) };
     let Some(at) = kind.inject(&host.disk, &path, &mut world.random) else {
         return false;
     };
@@ -207,9 +198,7 @@ fn install_foreign_state(world: &mut World<'_, impl Simulated>, id: u64) -> bool
         Some(files) => files,
         None => {
             let size = world.initial_members.len() as u64 + world.random.pick(&[0, 0, 1]);
-            run_other_cluster(world, size).hosts[&1]
-                .disk
-                .detach(&[MACHINE_DIR])
+            run_other_cluster(world, size).hosts[&1].disk.detach(&[MACHINE_DIR])
         }
     };
     world.disks().foreign_state = Some(files.clone());
@@ -231,11 +220,8 @@ fn install_foreign_state(world: &mut World<'_, impl Simulated>, id: u64) -> bool
 
 /// Runs another cluster with durable states, which may have the same initial members.
 fn run_other_cluster<'w, M: Simulated>(world: &'w mut World<'_, M>, size: u64) -> World<'w, M> {
-    let options = Options {
-        replicas: Some((size, size)),
-        faults: Faults(Vec::new()),
-        ..Options::default()
-    };
+    let options =
+        Options { replicas: Some((size, size)), faults: Faults(Vec::new()), ..Options::default() };
     let mut other = World::new(
         world.random.next(),
         &options,
@@ -270,16 +256,10 @@ pub(super) fn keep_former_volumes(world: &mut World<'_, impl Simulated>) {
     let former = run_other_cluster(world, members.len() as u64);
     let has_same_members = former.initial_members == members;
     let hosts = former.hosts.iter().filter(|_| has_same_members);
-    let leftovers: Vec<_> = hosts
-        .map(|(id, host)| (*id, host.disk.detach(&DIRECTORIES)))
-        .collect();
+    let leftovers: Vec<_> = hosts.map(|(id, host)| (*id, host.disk.detach(&DIRECTORIES))).collect();
     drop(former);
     for (id, files) in leftovers {
-        let volume = Volume {
-            owner: Some(id),
-            is_foreign: true,
-            ..Volume::default()
-        };
+        let volume = Volume { owner: Some(id), is_foreign: true, ..Volume::default() };
         world.disks().unmounted.push((volume, files));
     }
 }

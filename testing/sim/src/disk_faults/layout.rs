@@ -22,13 +22,7 @@ const BUILD_NANOS: u64 = 60 * SECOND;
 /// Starts the cluster, and runs until all members are voters. Returns `false` if the cluster
 /// has already lost its quorum of disks.
 pub(super) fn build_cluster(world: &mut World<'_, impl Simulated>) -> Result<bool, Violation> {
-    let Layout {
-        origin,
-        is_disturbed,
-        size,
-        has_mount_points,
-        ..
-    } = world.disks().layout;
+    let Layout { origin, is_disturbed, size, has_mount_points, .. } = world.disks().layout;
     for host in world.hosts.values() {
         host.disk.set_mounted(has_mount_points);
     }

@@ -110,9 +110,7 @@ fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violat
     let mut ids = world.shuffle(world.host_ids());
     if let Some(id) = ids.pop_if(|_| world.random.chance_permille(700)) {
         // Its state may be the last copy of the data.
-        let fault = world
-            .random
-            .pick(&[DiskFault::LostLog, DiskFault::Unmounted]);
+        let fault = world.random.pick(&[DiskFault::LostLog, DiskFault::Unmounted]);
         if world.random.chance_permille(500) {
             apply_disk_fault(world, fault, id);
         } else {
@@ -120,9 +118,7 @@ fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violat
         }
     }
     for id in ids {
-        let fault = world
-            .random
-            .pick(&[DiskFault::WipedVolume, DiskFault::WipedHost]);
+        let fault = world.random.pick(&[DiskFault::WipedVolume, DiskFault::WipedHost]);
         apply_disk_fault(world, fault, id);
     }
     run_for(world, 3 * SECOND)
@@ -138,10 +134,7 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
         disturb(world, id)?;
     }
     // The same fault on several members is the likeliest way to start a second cluster.
-    let common = world
-        .random
-        .chance_permille(300)
-        .then(|| generate_disk_fault(world));
+    let common = world.random.chance_permille(300).then(|| generate_disk_fault(world));
     let mut injected = 0;
     for id in ids {
         let fault = common.unwrap_or_else(|| generate_disk_fault(world));

@@ -39,12 +39,7 @@ pub(crate) struct RunningTasks<M: RawStateMachine> {
 impl<M: RawStateMachine> RunningTasks<M> {
     /// Creates the tasks of `term`, which start once the read `found` has returned them.
     pub(crate) fn new(term: u64, found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>) -> Self {
-        Self {
-            term,
-            found,
-            tasks: None,
-            proposals: Vec::new(),
-        }
+        Self { term, found, tasks: None, proposals: Vec::new() }
     }
 
     pub(crate) fn term(&self) -> u64 {
@@ -53,9 +48,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
 
     /// Returns the commands that are due, each with its number.
     pub(crate) fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)> {
-        self.tasks
-            .as_mut()
-            .map_or(Vec::new(), |tasks| tasks.due(time))
+        self.tasks.as_mut().map_or(Vec::new(), |tasks| tasks.due(time))
     }
 
     pub(crate) fn record_proposal(

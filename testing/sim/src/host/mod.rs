@@ -75,9 +75,7 @@ impl<M: Simulated> Host<M> {
 
     /// Returns whether the process that started in this incarnation still exists.
     pub(crate) fn has_process(&self, incarnation: u64) -> bool {
-        self.process
-            .as_ref()
-            .is_some_and(|process| process.incarnation == incarnation)
+        self.process.as_ref().is_some_and(|process| process.incarnation == incarnation)
     }
 
     /// Returns the process, with its clocks advanced to the simulated time `now`.
@@ -99,10 +97,7 @@ impl<M: Simulated> Host<M> {
 
 /// Returns the current readings of a replica's clocks.
 pub(crate) fn time<M: Simulated>(now: u64, host: &Host<M>) -> Now {
-    Now {
-        monotonic: host.clock.read(now),
-        wall: now + host.wall_offset,
-    }
+    Now { monotonic: host.clock.read(now), wall: now + host.wall_offset }
 }
 
 /// A repair that has not moved any data aside yet.

@@ -117,10 +117,8 @@ impl Cluster for Recorder {
 
 impl StepOutputs {
     fn of(outputs: &Outputs) -> Self {
-        let probes = outputs
-            .chunks
-            .iter()
-            .filter(|(_, chunk)| chunk.data.is_empty() && !chunk.done);
+        let probes =
+            outputs.chunks.iter().filter(|(_, chunk)| chunk.data.is_empty() && !chunk.done);
         Self {
             outbox: Outbox::default(),
             write: outputs.write.clone(),

@@ -21,14 +21,9 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
     let Some(mut forged) = genuine else {
         return;
     };
-    let highest = world
-        .random
-        .pick(&[forged.term + 3, 1 << 21, 1 << 40, u64::MAX]);
+    let highest = world.random.pick(&[forged.term + 3, 1 << 21, 1 << 40, u64::MAX]);
     if world.random.chance_permille(400) {
-        forged.body = Body::Removed {
-            committed: LogId::new(highest, highest),
-            is_replaced: false,
-        };
+        forged.body = Body::Removed { committed: LogId::new(highest, highest), is_replaced: false };
         if world.random.chance_permille(300) {
             forged.to.directory_id = world.random.next();
             world.reach("removal notice for another directory delivered");
@@ -41,9 +36,7 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
             sent_at: Instant::ZERO,
             timeout_estimate: Duration::ZERO,
             rpc_id: RpcId(world.random.next()),
-            kind: world
-                .random
-                .pick(&[VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer]),
+            kind: world.random.pick(&[VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer]),
             last_log: LogId::new(highest, highest),
         });
     }

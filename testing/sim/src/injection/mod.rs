@@ -50,9 +50,7 @@ pub(crate) fn next_fault(world: &mut World<'_, impl Simulated>) {
             change_members(world, id);
         }
     }
-    let after = world
-        .random
-        .between(50 * MILLI, world.environment.fault_interval_max);
+    let after = world.random.between(50 * MILLI, world.environment.fault_interval_max);
     world.enqueue(after, SimEvent::Fault);
 }
 
@@ -110,9 +108,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
             world.end_faults_within(id, 100 * MILLI, max);
         }
         Fault::FullDisk => {
-            world.hosts[&id]
-                .disk
-                .set_free_space(Some(world.random.below(20_000)));
+            world.hosts[&id].disk.set_free_space(Some(world.random.below(20_000)));
             world.end_faults_later(id);
         }
         Fault::FailedDisk => {
@@ -160,15 +156,10 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
 /// Partitions the cluster into two random sides.
 fn split(world: &mut World<'_, impl Simulated>, id: u64) {
     let ids = world.host_ids();
-    let sides: Vec<bool> = ids
-        .iter()
-        .map(|_| world.random.chance_permille(500))
-        .collect();
+    let sides: Vec<bool> = ids.iter().map(|_| world.random.chance_permille(500)).collect();
     let all = ids.iter().zip(&sides);
-    let (_, ours) = all
-        .clone()
-        .find(|(other, _)| **other == id)
-        .expect("replica should be running");
+    let (_, ours) =
+        all.clone().find(|(other, _)| **other == id).expect("replica should be running");
     let ours = all.filter(|(_, side)| *side == ours).map(|(id, _)| *id);
     let ours = ours.collect();
     let after = world.random.between(50 * MILLI, 3 * SECOND);
@@ -181,10 +172,7 @@ fn partition_with_bridge(world: &mut World<'_, impl Simulated>, id: u64) {
     others.retain(|other| *other != id);
     let after = world.random.between(50 * MILLI, 3 * SECOND);
     for from in &others {
-        world
-            .network
-            .cut
-            .extend(others.iter().map(|to| (*from, *to)));
+        world.network.cut.extend(others.iter().map(|to| (*from, *to)));
         world.enqueue(after, SimEvent::EndFaults(*from));
     }
 }

@@ -46,15 +46,11 @@ pub(crate) fn recover_from(world: &mut World<'_, impl Simulated>, survivor: u64)
 /// Returns the leader of a settled cluster, if it is a full replica and its whole log is
 /// durable and intact.
 pub(crate) fn survivor(world: &World<'_, impl Simulated>) -> Option<u64> {
-    let leader = world
-        .leader()
-        .filter(|id| !world.hosts[id].setup.is_witness)?;
+    let leader = world.leader().filter(|id| !world.hosts[id].setup.is_witness)?;
     let progress = world.hosts[&leader].running.as_ref()?.progress();
     // Check that no member has a higher term than the leader. A member may have advanced to a
     // higher term and then crashed before the leader received any message from that term.
-    let is_newest = world
-        .members_running()
-        .all(|replica| replica.progress().term <= progress.term);
+    let is_newest = world.members_running().all(|replica| replica.progress().term <= progress.term);
     let has_all = is_newest && progress.durable == progress.last && !world.is_corrupted(leader);
     (has_all && world.can_tolerate_loss(leader)).then_some(leader)
 }
@@ -94,7 +90,5 @@ fn try_to_recover(world: &mut World<'_, impl Simulated>, id: u64) -> Result<u64,
     };
     let recovery = Recovery::accept_data_loss();
     let recovered = recover_cluster_in(env, LOG_DIR.as_ref(), &recovery);
-    recovered
-        .map(|recovered| recovered.cluster)
-        .map_err(|error| error.to_string())
+    recovered.map(|recovered| recovered.cluster).map_err(|error| error.to_string())
 }

@@ -18,12 +18,7 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
         return;
     };
     let version = running.membership().version;
-    let members: Vec<u64> = running
-        .membership()
-        .members
-        .iter()
-        .map(|member| member.id.0)
-        .collect();
+    let members: Vec<u64> = running.membership().members.iter().map(|member| member.id.0).collect();
     // Simulate a delayed join request, which succeeds only while the member is unreachable.
     let is_unreachable = |member: &&u64| {
         world.hosts[member].running.is_none() || world.network.cut.contains(&(**member, id))
@@ -120,11 +115,7 @@ pub(super) fn move_to_other_addresses(world: &mut World<'_, impl Simulated>, id:
     if !is_stable || !members.contains(&id) || world.outdated_address().is_some() {
         return;
     }
-    let others: Vec<u64> = members
-        .iter()
-        .copied()
-        .filter(|other| *other != id)
-        .collect();
+    let others: Vec<u64> = members.iter().copied().filter(|other| *other != id).collect();
     let moving = match world.random.below(3) {
         0 if !others.is_empty() => {
             let other = world.random.pick(&others);
@@ -154,10 +145,7 @@ fn agree_on_membership(world: &World<'_, impl Simulated>, members: &[u64]) -> bo
         let settled = raft.settled_membership()?;
         // Wait for pending promotions, because a promoted learner may replace the only member
         // that does not move.
-        let is_complete = !settled
-            .members
-            .iter()
-            .any(|member| member.promote_when_caught_up);
+        let is_complete = !settled.members.iter().any(|member| member.promote_when_caught_up);
         (raft.durable_index() >= raft.commit_index() && is_complete).then_some(settled.version)
     };
     let mut versions = members.iter().map(version);

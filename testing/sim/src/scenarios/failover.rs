@@ -23,9 +23,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = world.leader().filter(can_tolerate_loss) else {
         return Ok(());
     };
-    let kinds = world
-        .faults
-        .allowed_among(&[Fault::Pause, Fault::Kill, Fault::Isolated]);
+    let kinds = world.faults.allowed_among(&[Fault::Pause, Fault::Kill, Fault::Isolated]);
     let mut remaining = world.members();
     remaining.retain(|id| *id != leader && !world.hosts[id].setup.is_witness);
     if kinds.is_empty() || remaining.is_empty() {

@@ -22,9 +22,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let members = world.shuffle(world.members());
     let failed = members[0];
     let contact = members[1];
-    let kind = world
-        .random
-        .pick(&[Fault::Kill, Fault::Pause, Fault::HungDisk, Fault::Isolated]);
+    let kind = world.random.pick(&[Fault::Kill, Fault::Pause, Fault::HungDisk, Fault::Isolated]);
     world.log_event(format!("{kind:?} at {failed} while {leader} is leader"));
     let id = world.new_joiner(contact);
     world.operator.joins.clear();

@@ -17,10 +17,8 @@ use crate::world::World;
 
 /// The old leader's timeouts during the scenario. With the normal timeouts, the old leader would
 /// almost always step down before a new leader is elected.
-const SLOW_TIMING: Timing = Timing {
-    heartbeat: Duration::from_millis(50),
-    election: Duration::from_millis(600),
-};
+const SLOW_TIMING: Timing =
+    Timing { heartbeat: Duration::from_millis(50), election: Duration::from_millis(600) };
 
 /// The two sides of the partition:
 ///
@@ -44,9 +42,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     others.retain(|id| *id != leader);
     let new = begin_replacement(world, leader, others[0]);
     if run_until(world, |world| is_promoting(world, leader, new))? {
-        world.log_event(format!(
-            "{leader} and {new} are partitioned from {others:?}"
-        ));
+        world.log_event(format!("{leader} and {new} are partitioned from {others:?}"));
         world.partition(&BTreeSet::from([leader, new]), SECOND);
         world.drop_partitioned_messages();
         read_once_replaced(world, leader)?;
@@ -74,9 +70,7 @@ fn is_promoting(world: &World<'_, impl Simulated>, leader: u64, new: u64) -> boo
 
 fn read_once_replaced(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
     world.set_own_timing(leader, SLOW_TIMING);
-    run_until(world, |world| {
-        world.is_replaced(leader) || !world.claims_leadership(leader)
-    })?;
+    run_until(world, |world| world.is_replaced(leader) || !world.claims_leadership(leader))?;
     // The clients' commit index is updated in the next step.
     step(world)?;
     if world.is_replaced(leader) {

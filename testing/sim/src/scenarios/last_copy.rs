@@ -23,9 +23,7 @@ const OBSERVED_NANOS: u64 = 5 * SECOND;
 
 /// In some runs, makes so many replicas lose data that only one complete copy remains.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let kinds = world
-        .faults
-        .allowed_among(&[Fault::OlderCopy, Fault::WipedMajority]);
+    let kinds = world.faults.allowed_among(&[Fault::OlderCopy, Fault::WipedMajority]);
     let mut voters = world.members();
     let all_are_full = voters.iter().all(|id| !world.hosts[id].setup.is_witness);
     voters.retain(|id| world.can_tolerate_loss(*id) && votes(world, *id));
@@ -38,8 +36,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
             let (first, others): (Vec<u64>, Vec<u64>) =
                 voters.into_iter().partition(|id| Some(*id) == leader);
             let all = [first, world.shuffle(others)].concat();
-            all.try_into()
-                .map_or(Ok(()), |all| restored_member::run(world, all))
+            all.try_into().map_or(Ok(()), |all| restored_member::run(world, all))
         }
         Fault::OlderCopy => restore_older_copies(world, voters),
         _ => wipe_majority(world, voters),
@@ -161,9 +158,7 @@ fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage
         world.hosts[&id].disk.recover_from_kill();
     }
     world.network.cut.clear();
-    world
-        .queue
-        .cancel(|event| matches!(event, SimEvent::Start(_)));
+    world.queue.cancel(|event| matches!(event, SimEvent::Start(_)));
     world.hosts[&last].durable.log().clone()
 }
 
@@ -172,17 +167,13 @@ fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage
 fn check_cause(world: &World<'_, impl Simulated>, last: u64) -> Result<(), Violation> {
     let host = &world.hosts[&last];
     let names_cause = host.last_error.contains("have lost committed entries");
-    world.ensure(
-        host.running.is_none() && names_cause,
-        "last copy stops",
-        || {
-            let error = &host.last_error;
-            format!(
-                "the other replicas lost entries that {last} has, but the last error of \
+    world.ensure(host.running.is_none() && names_cause, "last copy stops", || {
+        let error = &host.last_error;
+        format!(
+            "the other replicas lost entries that {last} has, but the last error of \
                  {last} is {error:?}"
-            )
-        },
-    )
+        )
+    })
 }
 
 fn check_preserved(

@@ -26,12 +26,8 @@ enum Defect {
 }
 
 impl Defect {
-    const ALL: [Self; 4] = [
-        Self::MemberIsRunning,
-        Self::WrongAddress,
-        Self::WrongToken,
-        Self::UnknownReplica,
-    ];
+    const ALL: [Self; 4] =
+        [Self::MemberIsRunning, Self::WrongAddress, Self::WrongToken, Self::UnknownReplica];
 }
 
 /// Sends the leader a join request with one defect, and checks that the sender is not admitted.
@@ -83,11 +79,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     };
     world.deliver(leader, message);
     run_for(world, 100 * MILLI)?;
-    world.ensure(
-        !world.checks.has_admitted(from),
-        "no leftover processes",
-        || format!("the cluster has admitted {from:?}"),
-    )?;
+    world.ensure(!world.checks.has_admitted(from), "no leftover processes", || {
+        format!("the cluster has admitted {from:?}")
+    })?;
     world.reach("leftover process rejected");
     world.start(member.id.0);
     Ok(())

@@ -24,18 +24,13 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(contact) = world.leader() else {
         return Ok(());
     };
-    let lost = world
-        .other_member(contact)
-        .filter(|id| is_replaceable(world, *id));
+    let lost = world.other_member(contact).filter(|id| is_replaceable(world, *id));
     let (id, coverage_point) = match lost.filter(|_| world.random.chance_permille(600)) {
         Some(id) => {
             world.wipe_volume(id);
             (id, "distant replacement promoted during writes")
         }
-        None => (
-            world.new_joiner(contact),
-            "distant learner promoted during writes",
-        ),
+        None => (world.new_joiner(contact), "distant learner promoted during writes"),
     };
     // The round trip exceeds the heartbeat interval, and sometimes the configured timeout.
     let election = world.election_nanos();

@@ -61,9 +61,7 @@ pub(super) fn run(
     let until = world.now + 5 * SECOND;
     while world.now < until {
         run_for(world, 20 * MILLI)?;
-        let elected = [second, third]
-            .into_iter()
-            .find(|id| world.claims_leadership(*id));
+        let elected = [second, third].into_iter().find(|id| world.claims_leadership(*id));
         world.ensure(elected.is_none(), "data loss tracking", || {
             format!("{elected:?} became leader, but only {first} has all committed entries")
         })?;

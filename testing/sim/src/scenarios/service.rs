@@ -73,10 +73,7 @@ pub(super) fn check_timer(world: &mut World<'_, impl Simulated>) -> Result<(), V
 /// Makes all wall clocks jump, and then transfers leadership. Entry timestamps must follow the
 /// new wall-clock time gradually instead of jumping.
 pub(super) fn check_clock_jumps(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let Some(leader) = world
-        .leader()
-        .filter(|_| world.faults.allows(Fault::WallClock))
-    else {
+    let Some(leader) = world.leader().filter(|_| world.faults.allows(Fault::WallClock)) else {
         return Ok(());
     };
     let started_at = world.now;

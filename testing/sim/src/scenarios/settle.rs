@@ -65,19 +65,11 @@ pub(super) fn unsettled_reason(world: &World<'_, impl Simulated>) -> Option<Stri
     }
     let mut members = world.checks.members().members.iter();
     if let Some(member) = members.find(|member| member.replacement.is_some()) {
-        return Some(format!(
-            "the replacement of replica {} has not ended",
-            member.id
-        ));
+        return Some(format!("the replacement of replica {} has not ended", member.id));
     }
-    let all: Vec<_> = world
-        .members_running()
-        .map(|replica| (replica.progress(), replica.applied()))
-        .collect();
-    let Some((leader, _)) = all
-        .iter()
-        .find(|(progress, _)| progress.state == State::Leader)
-    else {
+    let all: Vec<_> =
+        world.members_running().map(|replica| (replica.progress(), replica.applied())).collect();
+    let Some((leader, _)) = all.iter().find(|(progress, _)| progress.state == State::Leader) else {
         return Some("there is no leader".into());
     };
     let is_witness = |id| world.hosts[&id].setup.is_witness;
@@ -85,18 +77,13 @@ pub(super) fn unsettled_reason(world: &World<'_, impl Simulated>) -> Option<Stri
         return Some("a witness has not transferred leadership yet".into());
     }
     if let Some(id) = preferred_voter(world) {
-        return Some(format!(
-            "replica {id} has a higher priority than the leader"
-        ));
+        return Some(format!("replica {id} has a higher priority than the leader"));
     }
     let last = leader.last;
     let term = leader.term;
-    let (progress, applied) = all
-        .iter()
-        .find(|(progress, applied)| *applied != last || progress.term != term)?;
-    Some(format!(
-        "a replica has applied only {applied} of {last} entries: {progress:?}"
-    ))
+    let (progress, applied) =
+        all.iter().find(|(progress, applied)| *applied != last || progress.term != term)?;
+    Some(format!("a replica has applied only {applied} of {last} entries: {progress:?}"))
 }
 
 /// Returns a voter with a higher priority than the leader's.
@@ -114,17 +101,12 @@ fn preferred_voter(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
 pub(super) fn leader_of_full_voters(
     world: &mut World<'_, impl Simulated>,
 ) -> Result<Option<u64>, Violation> {
-    run_for(
-        world,
-        (world.operator.last_change + QUIET_NANOS).saturating_sub(world.now),
-    )?;
+    run_for(world, (world.operator.last_change + QUIET_NANOS).saturating_sub(world.now))?;
     let is_expendable = |id: &u64| world.can_tolerate_loss(*id) && world.may_lead(*id);
     // The leader has no contact yet with a replica that has just restarted.
     let reaches_all = |id: &u64| {
-        let followers = world.hosts[id]
-            .running
-            .iter()
-            .flat_map(|running| running.raft().followers());
+        let followers =
+            world.hosts[id].running.iter().flat_map(|running| running.raft().followers());
         followers.count() + 1 == world.members().len()
     };
     let leader = world.leader().filter(is_expendable).filter(reaches_all);

@@ -37,12 +37,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.reach("large command committed on slow links");
     // A long queue can suddenly delay heartbeats by more than the election timeout.
     let may_time_out = limits.queue > 10 * MILLI;
-    let is_preferred = world
-        .checks
-        .members()
-        .members
-        .iter()
-        .all(|member| member.priority == 0);
+    let is_preferred = world.checks.members().members.iter().all(|member| member.priority == 0);
     let is_stable = world.leaders.len() == elections || may_time_out || !is_preferred;
     world.ensure(is_stable, "leader stability", || {
         format!("a command of {bytes} bytes caused an election")
@@ -50,10 +45,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
 }
 
 pub(super) fn slow_down_links(world: &mut World<'_, impl Simulated>) -> Limits {
-    let limits = world
-        .slow_links
-        .insert(Links::generate(&mut world.random))
-        .limits;
+    let limits = world.slow_links.insert(Links::generate(&mut world.random)).limits;
     world.log_event(format!("the links slow down: {limits:?}"));
     world.reach(Fault::SlowLinks.name());
     limits
@@ -65,21 +57,13 @@ fn fail_over_slowly(
     remaining: &[u64],
     limits: Limits,
 ) -> Result<(), Violation> {
-    let fault = world.random.pick(&[
-        Some(Fault::Kill),
-        Some(Fault::Isolated),
-        Some(Fault::OneWay),
-        None,
-    ]);
+    let fault =
+        world.random.pick(&[Some(Fault::Kill), Some(Fault::Isolated), Some(Fault::OneWay), None]);
     world.log_event(format!("the leader {leader} fails: {fault:?}"));
     match fault {
         Some(fault) => world.inject_lasting_fault(leader, fault),
         None => {
-            world
-                .slow_links
-                .as_mut()
-                .expect("links should be slow")
-                .blackhole = Some(leader);
+            world.slow_links.as_mut().expect("links should be slow").blackhole = Some(leader);
             world.reach("leader can send only small messages");
         }
     }
@@ -90,9 +74,7 @@ fn fail_over_slowly(
 
 /// Returns the highest election timeout that the links justify.
 fn timeout_for(world: &World<'_, impl Simulated>, limits: Limits) -> u64 {
-    world
-        .election_nanos()
-        .max(4 * (2 * limits.latency + limits.queue))
+    world.election_nanos().max(4 * (2 * limits.latency + limits.queue))
 }
 
 /// Checks that a command of this size is applied within a time that depends on the links.
@@ -108,15 +90,10 @@ fn commit_in_time(
     world.clients.padding = bytes;
     while world.clients.counts.applied == before {
         world.ensure(world.now < until, "liveness on slow links", || {
-            format!(
-                "a command of {bytes} bytes was not applied in {} ms",
-                limit / MILLI
-            )
+            format!("a command of {bytes} bytes was not applied in {} ms", limit / MILLI)
         })?;
         let id = world.random.pick(members);
-        if let Some(submission) = world
-            .submission(id)
-            .filter(|_| world.clients.pending.is_empty())
+        if let Some(submission) = world.submission(id).filter(|_| world.clients.pending.is_empty())
         {
             world.submit_command(submission.with_timeout(Duration::from_nanos(limit)));
         }

@@ -17,10 +17,7 @@ const REPAIR_NANOS: u64 = 120 * SECOND;
 
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let is_allowed = world.faults.allows(Fault::Rot) && world.faults.allows(Fault::Kill);
-    let Some(id) = world
-        .leader()
-        .filter(|_| is_allowed && !world.may_lose_contact())
-    else {
+    let Some(id) = world.leader().filter(|_| is_allowed && !world.may_lose_contact()) else {
         return Ok(());
     };
     let members = world.checks.members().clone();
@@ -37,9 +34,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     // The leader detects the failures with its pings, which it sends once per second.
     run_for(world, 3 * SECOND)?;
 
-    world.log_event(format!(
-        "{id} cannot read a snapshot while {down:?} are down"
-    ));
+    world.log_event(format!("{id} cannot read a snapshot while {down:?} are down"));
     world.checks.record_loss(id);
     world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
     let corruption = StopReason::CorruptState(SNAPSHOTS_DIR.into());

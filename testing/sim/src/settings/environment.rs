@@ -57,21 +57,13 @@ impl Environment {
             max_uncommitted_bytes: random.pick(&[1_000, 10_000, 1 << 20]),
             max_cache_bytes: random.pick(&[0, 300, 8 << 10]),
             max_apply_bytes: random.pick(&[1, 200, 2 << 10]),
-            read_max: if is_symmetric {
-                MILLI
-            } else {
-                random.pick(&[1, 1, 100, 2_000]) * MILLI
-            },
+            read_max: if is_symmetric { MILLI } else { random.pick(&[1, 1, 100, 2_000]) * MILLI },
         }
     }
 
     /// Picks a duration between `min` and `max`.
     pub(crate) fn delay(&self, random: &mut Random, min: u64, max: u64) -> u64 {
-        if self.is_symmetric {
-            max
-        } else {
-            random.between(min, max)
-        }
+        if self.is_symmetric { max } else { random.between(min, max) }
     }
 
     /// Returns whether the limit on uncommitted bytes is low enough for the clients to reach it.
@@ -98,22 +90,12 @@ impl Environment {
 
     /// Returns these parameters without message loss, duplication or long delays.
     pub(crate) fn without_loss(self) -> Self {
-        Self {
-            loss: 0,
-            duplicates: 0,
-            late: 0,
-            ..self
-        }
+        Self { loss: 0, duplicates: 0, late: 0, ..self }
     }
 
     /// Returns these parameters with frequent message loss, duplication and long delays.
     pub(crate) fn with_loss(self) -> Self {
-        Self {
-            loss: 100,
-            duplicates: 200,
-            late: 200,
-            ..self
-        }
+        Self { loss: 100, duplicates: 200, late: 200, ..self }
     }
 
     /// Returns these parameters with a replication window that suits a long round trip.

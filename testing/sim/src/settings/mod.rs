@@ -36,15 +36,10 @@ pub(crate) struct ClusterSettings {
 impl ClusterSettings {
     pub(crate) fn generate(seed: u64, has_disk_faults: bool, random: &mut Random) -> Self {
         // Disk faults have more to corrupt if the state is durable.
-        let store_interval = if has_disk_faults {
-            random.pick(&[0, 1, 10])
-        } else {
-            random.pick(&[0, 0, 0, 1, 10])
-        };
+        let store_interval =
+            if has_disk_faults { random.pick(&[0, 1, 10]) } else { random.pick(&[0, 0, 0, 1, 10]) };
         let stores_commands = store_interval > 0 && random.chance_permille(300);
-        let snapshot_entries = random
-            .chance_permille(500)
-            .then(|| random.pick(&SNAPSHOT_ENTRIES));
+        let snapshot_entries = random.chance_permille(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
         let timing = generate_timing(random);
         let drift = generate_drift(random);
         // Use a separate random number generator for witnesses, so that selecting them does not
@@ -76,9 +71,7 @@ impl ClusterSettings {
         config.retained_entries = Some(random.pick(&[0, 0, 0, 10, 100]));
         config.retained_bytes = Some(random.pick(&[1 << 10, 64 << 20]));
         config.snapshot_rate = random.pick(&[None, Some(1 << 20)]);
-        config.snapshot_entries = self
-            .snapshot_entries
-            .unwrap_or(random.pick(&SNAPSHOT_ENTRIES));
+        config.snapshot_entries = self.snapshot_entries.unwrap_or(random.pick(&SNAPSHOT_ENTRIES));
         config.snapshot_bytes = random.pick(&[0..=1 << 10, 1 << 10..=1 << 20]);
         config
     }
@@ -109,12 +102,6 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self {
-            replicas: None,
-            faults: Faults::all(),
-            fault_ms: 12_000,
-            trace: false,
-            disks: false,
-        }
+        Self { replicas: None, faults: Faults::all(), fault_ms: 12_000, trace: false, disks: false }
     }
 }

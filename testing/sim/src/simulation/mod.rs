@@ -59,16 +59,10 @@ pub struct Failed {
 
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Options {
-            faults, fault_ms, ..
-        } = &self.options;
+        let Options { faults, fault_ms, .. } = &self.options;
         let seed = self.seed;
         let seconds = self.virtual_nanos as f64 / 1e9;
-        write!(
-            f,
-            "seed {seed}, after {seconds:.3} s: {}: {}",
-            self.invariant, self.description
-        )?;
+        write!(f, "seed {seed}, after {seconds:.3} s: {}: {}", self.invariant, self.description)?;
         write!(f, "\nShrunk to {fault_ms} ms with these faults: {faults}.")?;
         let command = repeat::command(seed, &self.options);
         write!(f, "\nReproduce it with: {command}")

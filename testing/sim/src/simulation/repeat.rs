@@ -69,9 +69,7 @@ mod tests {
     fn run_encoding_round_trips() {
         let mut options = Options {
             replicas: Some((3, 5)),
-            faults: "kill,all-lose-power"
-                .parse()
-                .expect("fault names should be valid"),
+            faults: "kill,all-lose-power".parse().expect("fault names should be valid"),
             fault_ms: 5_333,
             trace: true,
             ..Options::default()
@@ -86,10 +84,7 @@ mod tests {
     #[test]
     fn command_names_the_current_test() {
         let command = command(7, &Options::default());
-        assert!(
-            command.starts_with("LITTLE_RAFT_REPEAT=7:12000:0:0:"),
-            "{command}"
-        );
+        assert!(command.starts_with("LITTLE_RAFT_REPEAT=7:12000:0:0:"), "{command}");
         let test =
             "simulation::repeat::tests::command_names_the_current_test -- --exact --nocapture";
         assert!(command.ends_with(test), "{command}");

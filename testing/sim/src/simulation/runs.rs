@@ -107,10 +107,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// Runs one seed.
     pub fn run(&mut self, seed: u64) -> Report {
         let mut world = World::new(seed, &self.options, &*self.make, &mut *self.workload);
-        world
-            .application
-            .leader_tasks
-            .clone_from(&self.leader_tasks);
+        world.application.leader_tasks.clone_from(&self.leader_tasks);
         let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {
             let fault_nanos = self.options.fault_ms * MILLI;
@@ -162,11 +159,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         failed.options.trace = false;
         loop {
             let previous = failed.options.clone();
-            let kinds: &[Fault] = if previous.disks {
-                &[Fault::PowerCut]
-            } else {
-                &Fault::ALL
-            };
+            let kinds: &[Fault] = if previous.disks { &[Fault::PowerCut] } else { &Fault::ALL };
             for kind in kinds {
                 self.try_to_shrink(&mut failed, |options| {
                     options.faults.0.retain(|known| known != kind);

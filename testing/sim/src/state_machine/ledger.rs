@@ -177,10 +177,7 @@ impl Ledger {
     /// Records a violation. Only the first one in a run is kept.
     pub(crate) fn violate(&mut self, invariant: &'static str, description: String) {
         if !self.is_closed {
-            self.violation.get_or_insert(Violation {
-                invariant,
-                description,
-            });
+            self.violation.get_or_insert(Violation { invariant, description });
         }
     }
 }

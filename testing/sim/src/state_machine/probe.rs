@@ -77,11 +77,7 @@ impl<M: RawStateMachine> Probe<M> {
         ledger: SharedLedger,
     ) -> Self {
         Self {
-            shared: Arc::new(SharedMachine {
-                machine: machine.into(),
-                disk,
-                incarnation,
-            }),
+            shared: Arc::new(SharedMachine { machine: machine.into(), disk, incarnation }),
             applied_index: None,
             ledger,
             is_restored: false,
@@ -123,11 +119,7 @@ impl<M: RawStateMachine> Probe<M> {
     pub(crate) fn store_unreplicated(&mut self) -> io::Result<()> {
         let store = self.store.as_mut();
         store.map_or(Ok(()), |store| {
-            store.write(
-                LogId::default(),
-                &LibraryState::default(),
-                &*self.shared.lock(),
-            )
+            store.write(LogId::default(), &LibraryState::default(), &*self.shared.lock())
         })
     }
 
@@ -148,10 +140,7 @@ impl<M: RawStateMachine> Probe<M> {
             permille *= 4;
             ledger.reached.push("apply retried");
             if failed != (index, tag) {
-                let text = format!(
-                    "{} did not retry entry {}",
-                    self.shared.incarnation, failed.0
-                );
+                let text = format!("{} did not retry entry {}", self.shared.incarnation, failed.0);
                 ledger.violate("apply retries", text);
             }
         }
@@ -188,9 +177,7 @@ pub(crate) fn tagged(tag: u64, command: &[u8]) -> Bytes {
 /// Like [`tagged`], with `padding` additional bytes that the state machine does not see.
 pub(crate) fn padded(tag: u64, command: &[u8], padding: usize) -> Bytes {
     let length = (command.len() as u32).to_le_bytes();
-    [&tag.to_le_bytes()[..], &length, command, &vec![0; padding]]
-        .concat()
-        .into()
+    [&tag.to_le_bytes()[..], &length, command, &vec![0; padding]].concat().into()
 }
 
 impl<M: Simulated> RawStateMachine for Probe<M> {
@@ -215,9 +202,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         self.inject_error(index, tag)?;
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine().digest();
-            self.ledger
-                .lock()
-                .compare(self.shared.incarnation, index, digest);
+            self.ledger.lock().compare(self.shared.incarnation, index, digest);
         }
         let response = self
             .machine()
@@ -235,9 +220,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         ledger.record(index, applied);
         ledger.has_uncacheable_response |= !Self::is_cacheable(&response);
         if let Some(stored) = &mut self.store {
-            stored
-                .store_command(index, &*self.shared.lock())
-                .map_err(permanent)?;
+            stored.store_command(index, &*self.shared.lock()).map_err(permanent)?;
         }
         Ok(response)
     }
@@ -267,14 +250,9 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         let index = context.index;
         let before = self.machine().digest();
         let mut ledger = self.ledger.lock();
-        if self
-            .next_deadline()
-            .is_none_or(|deadline| context.time < deadline)
-        {
-            let text = format!(
-                "{} fired a timer at {index} that was not due",
-                self.shared.incarnation
-            );
+        if self.next_deadline().is_none_or(|deadline| context.time < deadline) {
+            let text =
+                format!("{} fired a timer at {index} that was not due", self.shared.incarnation);
             ledger.violate("timers", text);
         }
         self.machine().on_timer(context);
@@ -297,9 +275,7 @@ impl<M: Simulated> Kind<Self> for Probe<M> {
         };
         store.commit(upto, library, &*probe.shared.lock())?;
         let stager = probe.stager.as_ref();
-        stager.map_or(Ok(()), |stager| {
-            stager.remove_up_to(store.last_persisted().0.index)
-        })
+        stager.map_or(Ok(()), |stager| stager.remove_up_to(store.last_persisted().0.index))
     }
 
     fn sync(probe: &mut Self) -> io::Result<()> {
@@ -311,10 +287,7 @@ impl<M: Simulated> Kind<Self> for Probe<M> {
 
     fn is_empty(probe: &Self) -> io::Result<bool> {
         let store = probe.store.as_ref();
-        store.map_or_else(
-            || M::Kind::is_empty(&*probe.shared.lock()),
-            |store| Ok(!store.exists),
-        )
+        store.map_or_else(|| M::Kind::is_empty(&*probe.shared.lock()), |store| Ok(!store.exists))
     }
 
     fn applied_index(probe: &Self) -> Option<u64> {

@@ -31,17 +31,13 @@ impl SimStager {
         let name = io::read_to_string(placeholder)?;
         let bytes = self.0.read_file(&path(&name), usize::MAX)?;
         let is_intact = name.ends_with(&format!("-{:x}.tmp", hash(0, &bytes)));
-        is_intact
-            .then_some(bytes)
-            .ok_or(io::ErrorKind::NotFound.into())
+        is_intact.then_some(bytes).ok_or(io::ErrorKind::NotFound.into())
     }
 
     /// Deletes the staged snapshots that a durable state at `index` has made obsolete.
     pub(crate) fn remove_up_to(&self, index: u64) -> io::Result<()> {
         for name in self.0.list(MACHINE_DIR.as_ref())? {
-            let staged = name
-                .split_once('-')
-                .and_then(|(at, _)| at.parse::<u64>().ok());
+            let staged = name.split_once('-').and_then(|(at, _)| at.parse::<u64>().ok());
             if staged.is_some_and(|staged| staged <= index) {
                 self.0.remove(&path(&name))?;
             }

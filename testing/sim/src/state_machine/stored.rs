@@ -63,12 +63,8 @@ impl Stored {
         file.read_at(&mut bytes, 0)?;
         let corrupted =
             |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
-        let Content {
-            position,
-            library,
-            state,
-            applied,
-        } = parse(bytes.into()).map_err(corrupted)?;
+        let Content { position, library, state, applied } =
+            parse(bytes.into()).map_err(corrupted)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
         store.stored = (position, LibraryState(library));
         store.exists = true;
@@ -119,9 +115,7 @@ impl Stored {
     /// Makes the latest commit durable.
     pub(crate) fn sync<M: RawStateMachine>(&mut self, machine: &M) -> io::Result<()> {
         let pending = self.pending.take();
-        pending.map_or(Ok(()), |(upto, library)| {
-            self.write(upto, &library, machine)
-        })
+        pending.map_or(Ok(()), |(upto, library)| self.write(upto, &library, machine))
     }
 
     pub(crate) fn write<M: RawStateMachine>(
@@ -144,8 +138,7 @@ impl Stored {
         };
         file.write_at(&encode(&content), 0)?;
         file.sync_data()?;
-        self.disk
-            .rename(&dir.join("state.tmp"), &dir.join("state"))?;
+        self.disk.rename(&dir.join("state.tmp"), &dir.join("state"))?;
         self.disk.sync_dir(dir)?;
         self.stored = (upto, library.clone());
         self.exists = true;

@@ -101,10 +101,7 @@ impl<M: Simulated> World<'_, M> {
             }
             InitialState::RestoredOnFounder => self.restore(1, backup),
             _ if self.settings.store_interval == 0 => {}
-            _ => self
-                .preloaded(1)
-                .store_unreplicated()
-                .expect("disk should work"),
+            _ => self.preloaded(1).store_unreplicated().expect("disk should work"),
         }
     }
 
@@ -117,17 +114,12 @@ impl<M: Simulated> World<'_, M> {
 
     /// Creates a member's directory with the library's restore code.
     fn restore(&mut self, id: u64, backup: u64) {
-        let members = self
-            .initial_members
-            .iter()
-            .map(|member| (member.id, &member.address));
+        let members = self.initial_members.iter().map(|member| (member.id, &member.address));
         let restoration = Restoration::new(id, members, backup).cluster_token(TOKEN);
         let mut machine = self.preloaded(id);
         let (position, library) = restoration.machine_at();
         let stored = Probe::commit(&mut machine, position, &library);
-        stored
-            .and_then(|()| Probe::sync(&mut machine))
-            .expect("disk should work");
+        stored.and_then(|()| Probe::sync(&mut machine)).expect("disk should work");
         let disk = &self.hosts[&id].disk;
         let env = RecoveryEnv {
             disk: Arc::new(disk.clone()),

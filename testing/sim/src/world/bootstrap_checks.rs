@@ -57,21 +57,12 @@ impl<M: Simulated> World<'_, M> {
         self.log_event(format!("{id} bootstraps a cluster"));
         self.record_bootstrap();
         let process = self.hosts[&id].joiner.map_or(0, |(_, process)| process);
-        let reply = |member: u64| {
-            self.bootstrap
-                .empty_replies
-                .get(&(member, process))
-                .copied()
-        };
+        let reply = |member: u64| self.bootstrap.empty_replies.get(&(member, process)).copied();
         let is_restored = self.bootstrap.is_restored();
         let may_have_state = |member| is_restored || member == id && self.imports(id);
         let mut initial = self.initial_members.iter().map(|member| member.id.0);
         let missing = initial.find(|member| {
-            let state = if *member == id {
-                Some(has_state)
-            } else {
-                reply(*member)
-            };
+            let state = if *member == id { Some(has_state) } else { reply(*member) };
             !state.is_some_and(|has_state| !has_state || may_have_state(*member))
         });
         let mut former = self.hosts[&id].former_members.iter().copied();
@@ -86,18 +77,13 @@ impl<M: Simulated> World<'_, M> {
     /// during the bootstrap, the first cluster is the one under test.
     pub(super) fn begin_checks(&mut self, id: u64) {
         let host = &self.hosts[&id];
-        let raft = host
-            .running
-            .as_ref()
-            .expect("replica should be running")
-            .raft();
+        let raft = host.running.as_ref().expect("replica should be running").raft();
         let cluster = raft.config().cluster;
         if self.cluster == 0 && self.disks.is_none() {
             self.cluster = cluster;
         }
         if self.cluster == cluster {
-            self.checks
-                .record_start(raft, host.incarnation, &host.durable);
+            self.checks.record_start(raft, host.incarnation, &host.durable);
         } else if self.cluster == 0 {
             let checks = self.bootstrap.candidates.entry(cluster);
             let checks = checks.or_insert_with(|| Checks::new(true));

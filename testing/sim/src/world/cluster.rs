@@ -20,25 +20,16 @@ impl<M: Simulated> World<'_, M> {
 
     /// Returns the replicas that are waiting to enter a cluster.
     pub(crate) fn joiners(&self) -> impl Iterator<Item = u64> {
-        self.hosts
-            .iter()
-            .filter(|(_, host)| host.is_joining())
-            .map(|(id, _)| *id)
+        self.hosts.iter().filter(|(_, host)| host.is_joining()).map(|(id, _)| *id)
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = u64> {
-        self.hosts
-            .iter()
-            .filter(|(_, host)| host.running.is_some())
-            .map(|(id, _)| *id)
+        self.hosts.iter().filter(|(_, host)| host.running.is_some()).map(|(id, _)| *id)
     }
 
     /// Returns the member on a host, which must be running.
     pub(crate) fn member(&mut self, id: u64) -> &mut Running<M> {
-        self.host(id)
-            .running
-            .as_mut()
-            .expect("replica should be running")
+        self.host(id).running.as_mut().expect("replica should be running")
     }
 
     /// Returns the leader with the highest term, or `None` if a member of that leader's cluster has
@@ -48,21 +39,15 @@ impl<M: Simulated> World<'_, M> {
     /// terms. In addition, a new replica is not notified if the membership change that added it is
     /// lost, so it may keep running as a non-member.
     pub(crate) fn leader(&self) -> Option<u64> {
-        let running = self
-            .hosts
-            .values()
-            .filter_map(|replica| replica.running.as_ref());
+        let running = self.hosts.values().filter_map(|replica| replica.running.as_ref());
         // Replicas left over from before a quorum-loss recovery may have higher terms.
         let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
         let ours: Vec<_> = ours.map(Running::raft).collect();
-        let leaders = ours
-            .iter()
-            .filter(|replica| replica.state() == State::Leader);
+        let leaders = ours.iter().filter(|replica| replica.state() == State::Leader);
         let newest = leaders.max_by_key(|replica| replica.term())?;
         // The leader ignores a member whose data directory was wiped, regardless of its term.
-        let mut members = ours
-            .iter()
-            .filter(|replica| newest.membership().contains(replica.config().id));
+        let mut members =
+            ours.iter().filter(|replica| newest.membership().contains(replica.config().id));
         let is_deposed = members.any(|replica| replica.term() > newest.term());
         (!is_deposed).then_some(newest.config().id.replica.0)
     }
@@ -89,24 +74,15 @@ impl<M: Simulated> World<'_, M> {
 
     /// Returns the current leader's committed members, or an empty list if there is no leader.
     pub(crate) fn members(&self) -> Vec<u64> {
-        let leader = self
-            .leader()
-            .and_then(|id| self.hosts[&id].running.as_ref());
+        let leader = self.leader().and_then(|id| self.hosts[&id].running.as_ref());
         let settled = leader.and_then(|leader| leader.raft().settled_membership());
         let members = settled.map(|settled| settled.members.iter());
-        members
-            .into_iter()
-            .flatten()
-            .map(|member| member.id.0)
-            .collect()
+        members.into_iter().flatten().map(|member| member.id.0).collect()
     }
 
     pub(crate) fn members_running(&self) -> impl Iterator<Item = &Running<M>> {
         let members = self.members();
-        let hosts = self
-            .hosts
-            .iter()
-            .filter(move |(id, _)| members.contains(id));
+        let hosts = self.hosts.iter().filter(move |(id, _)| members.contains(id));
         hosts.filter_map(|(_, host)| host.running.as_ref())
     }
 
@@ -114,9 +90,7 @@ impl<M: Simulated> World<'_, M> {
     /// leader.
     pub(crate) fn other_member(&mut self, id: u64) -> Option<u64> {
         let members = self.members();
-        let others = self
-            .running()
-            .filter(|other| *other != id && members.contains(other));
+        let others = self.running().filter(|other| *other != id && members.contains(other));
         let others: Vec<u64> = others.collect();
         (!others.is_empty()).then(|| self.random.pick(&others))
     }
@@ -155,9 +129,7 @@ impl<M: Simulated> World<'_, M> {
             return None;
         }
         let members = self.members();
-        let running = members
-            .iter()
-            .filter_map(|id| self.hosts[id].running.as_ref());
+        let running = members.iter().filter_map(|id| self.hosts[id].running.as_ref());
         let mut recorded = running.flat_map(|running| &running.membership().members);
         let outdated_address =
             recorded.find(|member| self.addresses.address_of(member.id.0) != member.address);

@@ -182,11 +182,7 @@ impl<M: Simulated> World<'_, M> {
     /// name the snapshot directory. For a received snapshot, the error names the path that the file
     /// has after installation.
     fn reported_path<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
-        let is_deleted = !self.hosts[&id]
-            .disk
-            .paths()
-            .iter()
-            .any(|existing| existing == path);
+        let is_deleted = !self.hosts[&id].disk.paths().iter().any(|existing| existing == path);
         match path.extension().and_then(OsStr::to_str) {
             Some("snapshot") if is_deleted => path.parent().unwrap_or(path),
             Some("part") => Path::new("snapshot"),

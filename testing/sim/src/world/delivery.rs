@@ -63,16 +63,10 @@ impl<M: Simulated> World<'_, M> {
         let is_duplicated = self.random.chance_permille(environment.duplicates);
         let deliveries = if is_duplicated { 2 } else { 1 };
         for _ in 0..deliveries {
-            let has_delayed_inbound = self
-                .hosts
-                .get(&to)
-                .is_some_and(|host| host.has_delayed_inbound);
+            let has_delayed_inbound =
+                self.hosts.get(&to).is_some_and(|host| host.has_delayed_inbound);
             let late = self.random.chance_permille(environment.late) || has_delayed_inbound;
-            let max_delay = if late {
-                environment.late_max
-            } else {
-                environment.delay_max
-            };
+            let max_delay = if late { environment.late_max } else { environment.delay_max };
             let mut after = environment.delay(&mut self.random, 20 * MICRO, max_delay);
             let degradation = |id| self.hosts.get(&id)?.degradation;
             if let Some(degradation) = degradation(from).or(degradation(to)) {
@@ -114,10 +108,8 @@ impl<M: Simulated> World<'_, M> {
         }
         // Pings and the join protocol are handled outside the Raft core, and the core ignores a
         // message for another replica.
-        let bypasses_core = matches!(
-            message.body,
-            Body::Ping(_) | Body::Join(_) | Body::JoinReply(_)
-        );
+        let bypasses_core =
+            matches!(message.body, Body::Ping(_) | Body::Join(_) | Body::JoinReply(_));
         if bypasses_core || message.to.replica.0 != to {
             return;
         }

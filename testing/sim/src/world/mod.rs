@@ -98,9 +98,7 @@ impl<'a, M: Simulated> World<'a, M> {
             None => random.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 7]),
             Some((low, high)) => random.between(low, high),
         };
-        let layout = options
-            .disks
-            .then(|| Layout::generate(options.replicas, &mut random));
+        let layout = options.disks.then(|| Layout::generate(options.replicas, &mut random));
         let replicas = layout.map_or(replicas, Layout::initial_members);
         let mut settings = ClusterSettings::generate(seed, options.disks, &mut random);
         let max_sessions = max_sessions(&mut random);
@@ -124,11 +122,7 @@ impl<'a, M: Simulated> World<'a, M> {
             now: 0,
             queue: EventQueue::default(),
             random,
-            application: Application {
-                make,
-                workload,
-                leader_tasks: None,
-            },
+            application: Application { make, workload, leader_tasks: None },
             hosts: BTreeMap::new(),
             initial_members,
             faults: FaultState::new(faults),
@@ -170,19 +164,11 @@ impl<'a, M: Simulated> World<'a, M> {
     /// Appends the most recent events to a violation's description.
     pub(crate) fn with_context(
         &self,
-        Violation {
-            invariant,
-            description,
-        }: Violation,
+        Violation { invariant, description }: Violation,
     ) -> Violation {
-        let description = format!(
-            "{description}\n  {}",
-            self.journal.recent_highlights().join("\n  ")
-        );
-        Violation {
-            invariant,
-            description,
-        }
+        let description =
+            format!("{description}\n  {}", self.journal.recent_highlights().join("\n  "));
+        Violation { invariant, description }
     }
 
     pub(crate) fn log_event(&mut self, text: String) {
@@ -215,9 +201,7 @@ impl<'a, M: Simulated> World<'a, M> {
 
 /// Returns the initial members, at most half of which are witnesses.
 fn initial_members(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member> {
-    let count = witnesses.map_or(0, |random| {
-        random.between(replicas.min(2) - 1, replicas / 2)
-    });
+    let count = witnesses.map_or(0, |random| random.between(replicas.min(2) - 1, replicas / 2));
     let member = |id| {
         if id > replicas - count {
             Member::witness(id, address(id))

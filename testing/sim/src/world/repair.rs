@@ -53,11 +53,8 @@ impl<M: Simulated> World<'_, M> {
         } else {
             self.handle_error(id, &corruption.to_string(), true);
         }
-        let repair = Repair {
-            started_at: self.now,
-            log: self.log_files(id),
-            state: self.state_files(id),
-        };
+        let repair =
+            Repair { started_at: self.now, log: self.log_files(id), state: self.state_files(id) };
         let host = self.host(id);
         if let Some(process) = &mut host.process {
             process.phase = Phase::Repairing;
@@ -126,9 +123,7 @@ impl<M: Simulated> World<'_, M> {
             host.durable.forget();
             self.bootstrap.wiped.insert(id);
         }
-        let is_admitted = host
-            .joiner
-            .is_some_and(|(new, _)| self.checks.has_admitted(new));
+        let is_admitted = host.joiner.is_some_and(|(new, _)| self.checks.has_admitted(new));
         if self.disks.is_some() && !self.record_move(id, is_admitted) {
             return;
         }

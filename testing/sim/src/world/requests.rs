@@ -32,10 +32,7 @@ impl<M: Simulated> World<'_, M> {
                 || self.clients.has_proposals_at(id)
         };
         Some(Submission {
-            incarnation: Incarnation {
-                id,
-                number: host.incarnation,
-            },
+            incarnation: Incarnation { id, number: host.incarnation },
             at: host.clock.read(self.now),
             timeout: host.setup.config.timeout,
             installs: running.map_or(0, |running| running.installs),
@@ -70,9 +67,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn request_read(&mut self, id: u64) {
-        self.with_replica(id, |world, replica| {
-            world.clients.read_linearizable(replica)
-        });
+        self.with_replica(id, |world, replica| world.clients.read_linearizable(replica));
     }
 
     pub(crate) fn request_command(&mut self, id: u64) {
@@ -119,11 +114,7 @@ impl<M: Simulated> World<'_, M> {
             |process| each!(&process.replica, replica => replica.change_members(change)),
         );
         if let Some(pending) = pending {
-            self.operator.changes.push(PendingChange {
-                if_version,
-                replaces,
-                pending,
-            });
+            self.operator.changes.push(PendingChange { if_version, replaces, pending });
         }
     }
 
@@ -153,11 +144,7 @@ impl<M: Simulated> World<'_, M> {
             |process| each!(&process.replica, replica => replica.transfer_leadership(to)),
         );
         if let Some(pending) = pending {
-            self.operator.transfers.push(Transfer {
-                former_leader,
-                term,
-                pending,
-            });
+            self.operator.transfers.push(Transfer { former_leader, term, pending });
         }
     }
 }

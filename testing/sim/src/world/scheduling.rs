@@ -23,11 +23,7 @@ impl<M: Simulated> World<'_, M> {
             return;
         };
         let incarnation = process.incarnation;
-        let run = |task| SimEvent::Run {
-            id,
-            incarnation,
-            task,
-        };
+        let run = |task| SimEvent::Run { id, incarnation, task };
         for task in mem::take(&mut process.log_reads.released) {
             self.enqueue(0, run(task));
         }
@@ -50,10 +46,7 @@ impl<M: Simulated> World<'_, M> {
         {
             process.wake_at = Some(at);
             let incarnation = process.incarnation;
-            self.enqueue(
-                at.saturating_sub(self.now).max(1),
-                SimEvent::Wake { id, incarnation },
-            );
+            self.enqueue(at.saturating_sub(self.now).max(1), SimEvent::Wake { id, incarnation });
         }
     }
 
@@ -67,11 +60,7 @@ impl<M: Simulated> World<'_, M> {
             TaskKind::Log if !process.is_syncing => TaskKind::Raft,
             kind => kind,
         };
-        let max = if has_read {
-            self.environment.read_max
-        } else {
-            self.max_delay(id, kind)
-        };
+        let max = if has_read { self.environment.read_max } else { self.max_delay(id, kind) };
         let degradation = self.hosts[&id].degradation;
         let extra = degradation.map_or(0, |slow| slow.work_delay(kind, self.now, &mut self.random));
         extra + self.environment.delay(&mut self.random, MICRO, max)
@@ -110,10 +99,7 @@ impl<M: Simulated> World<'_, M> {
             || !process.recorder.take().is_empty()
             || self.hosts[&id].disk.operations() != operations
         {
-            let text = format!(
-                "the {:?} task of {id} had work, but was not woken",
-                task.kind
-            );
+            let text = format!("the {:?} task of {id} had work, but was not woken", task.kind);
             self.violate("no lost wakeups", text);
         }
     }

@@ -43,10 +43,7 @@ impl<M: Simulated> World<'_, M> {
         host.repair = None;
         host.stall = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
-        let former = self
-            .member_file(id)
-            .map(|file| file.members)
-            .unwrap_or_default();
+        let former = self.member_file(id).map(|file| file.members).unwrap_or_default();
         self.host(id).former_members = former.ids().map(|member| member.replica.0).collect();
         self.host(id).process = Some(self.new_process(id));
         while let Some(process) = &mut self.host(id).process
@@ -65,9 +62,7 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn poll_nonmember(&mut self, id: u64, task: TaskId) {
         self.record_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);
-        self.hosts[&id]
-            .durable
-            .allow_compaction(self.is_corrupted(id));
+        self.hosts[&id].durable.allow_compaction(self.is_corrupted(id));
         let phase = self.process(id).phase;
         let operations = self.hosts[&id].disk.operations();
         if phase == Phase::Opening && !self.hosts[&id].setup.is_witness {
@@ -141,8 +136,7 @@ impl<M: Simulated> World<'_, M> {
         process.phase = Phase::Waiting;
         let reason = process.replica.status().joining;
         let reason = reason.expect("replica should be joining").to_string();
-        self.journal
-            .print_detail(now, format_args!("{id} waits: {reason}"));
+        self.journal.print_detail(now, format_args!("{id} waits: {reason}"));
         self.host(id).last_error = reason;
         let allows = |fault| self.faults.may_inject(fault);
         if is_repairing && allows(Fault::Wipe) && self.random.chance_permille(20) {
@@ -165,13 +159,8 @@ impl<M: Simulated> World<'_, M> {
             StartError::Storage(StorageError::Corrupt(_)) | StartError::CorruptState(_)
         );
         let needs_operator = is_corrupt && !self.hosts[&id].setup.is_self_healing;
-        let is_misplaced = matches!(
-            error,
-            StartError::NotAccepted {
-                reason: JoinRejection::OtherAddress(_),
-                ..
-            }
-        );
+        let is_misplaced =
+            matches!(error, StartError::NotAccepted { reason: JoinRejection::OtherAddress(_), .. });
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if needs_operator && self.is_corrupted(id) {
@@ -212,10 +201,7 @@ impl<M: Simulated> World<'_, M> {
         let host = &self.hosts[&id];
         let machine = (self.application.make)(&host.disk)?;
         let is_in_memory = M::Kind::last_persisted(&machine).is_none();
-        let incarnation = Incarnation {
-            id,
-            number: host.incarnation,
-        };
+        let incarnation = Incarnation { id, number: host.incarnation };
         let mut machine = Probe::new(machine, host.disk.clone(), incarnation, self.ledger.clone());
         if is_in_memory && host.setup.store_interval > 0 {
             machine = machine.with_store(&host.setup)?;
@@ -227,9 +213,7 @@ impl<M: Simulated> World<'_, M> {
         if let Some(applied) = Probe::applied_index(&machine).filter(|index| *index > committed) {
             let mut ledger = self.ledger.lock();
             ledger.lost_responses.extend(committed + 1..=applied);
-            ledger
-                .reached
-                .push("restart between a stored command and its commit");
+            ledger.reached.push("restart between a stored command and its commit");
         }
         Ok(machine)
     }

@@ -31,9 +31,7 @@ impl<M: Simulated> World<'_, M> {
         if previous.last_applied() < self.member(id).raft.last_applied()
             && self.random.chance_permille(20)
         {
-            self.member(id)
-                .injector
-                .input(Input::Applied(previous.last_applied()));
+            self.member(id).injector.input(Input::Applied(previous.last_applied()));
         }
         if state == State::Leader {
             self.check_first_commit(id);
@@ -87,8 +85,7 @@ impl<M: Simulated> World<'_, M> {
             sends: &outputs.outbox.messages,
             write: outputs.write.as_ref(),
         };
-        self.checks_of(id)
-            .map_or(Ok(()), |checks| checks.check_step(&step))
+        self.checks_of(id).map_or(Ok(()), |checks| checks.check_step(&step))
     }
 
     fn record_disk_work(&mut self, id: u64, raft: &Raft, outputs: &StepOutputs) {

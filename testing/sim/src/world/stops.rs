@@ -90,10 +90,7 @@ impl<M: Simulated> World<'_, M> {
                 self.log_event(format!("the operator wipes {id}"));
                 self.wipe_volume(id);
             }
-            _ => self.violate(
-                "no unexpected stops",
-                format!("replica {id} stopped: {reason}"),
-            ),
+            _ => self.violate("no unexpected stops", format!("replica {id} stopped: {reason}")),
         }
     }
 
@@ -127,10 +124,7 @@ impl<M: Simulated> World<'_, M> {
         } else if self.is_corrupted(id) {
             self.handle_corruption(id, error, is_repairable);
         } else {
-            self.violate(
-                "no unexpected stops",
-                format!("replica {id} stopped: {error}"),
-            );
+            self.violate("no unexpected stops", format!("replica {id} stopped: {error}"));
         }
     }
 

@@ -44,13 +44,7 @@ impl<M: Simulated> World<'_, M> {
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
         self.enqueue(end, SimEvent::EndFaults(id));
-        self.enqueue(
-            end - timeout,
-            SimEvent::RequestUntil {
-                id,
-                until: self.now + end,
-            },
-        );
+        self.enqueue(end - timeout, SimEvent::RequestUntil { id, until: self.now + end });
         self.enqueue(end - 1, SimEvent::EndOfPause(id));
     }
 
@@ -118,16 +112,9 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
     let will_vote = |member: &Member| member.next_role == Some(Role::Voter);
     let is_old_half = random.chance_permille(500);
     let is_on_side = |member: &&Member| {
-        if is_old_half {
-            votes(member)
-        } else {
-            will_vote(member)
-        }
+        if is_old_half { votes(member) } else { will_vote(member) }
     };
-    let others = members
-        .members
-        .iter()
-        .filter(|member| member.id.0 != leader);
+    let others = members.members.iter().filter(|member| member.id.0 != leader);
     let mut others: Vec<&Member> = others.filter(is_on_side).collect();
     // Prefer replicas that vote in only one of the two configurations (old or new). The replicas on
     // the other side of the partition then still form a majority of the remaining configuration.

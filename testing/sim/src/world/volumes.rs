@@ -20,9 +20,7 @@ const OLD_DATA_DIR: &str = "/replica/corrupt";
 
 impl<M: Simulated> World<'_, M> {
     pub(crate) fn disks(&mut self) -> &mut Disks {
-        self.disks
-            .as_mut()
-            .expect("the disk-fault mode should be enabled")
+        self.disks.as_mut().expect("the disk-fault mode should be enabled")
     }
 
     pub(crate) fn volume(&mut self, id: u64) -> &mut Volume {
@@ -48,16 +46,12 @@ impl<M: Simulated> World<'_, M> {
     /// Returns whether the intact directories suffice for the cluster to make progress, even
     /// without that of the member `without`.
     pub(crate) fn has_quorum_of_disks(&self, without: Option<u64>) -> bool {
-        self.checks
-            .can_make_progress_on(|id| self.is_intact(id) && without != Some(id.replica.0))
+        self.checks.can_make_progress_on(|id| self.is_intact(id) && without != Some(id.replica.0))
     }
 
     /// Returns whether this data directory is mounted, and no fault has affected it.
     pub(crate) fn is_intact(&self, id: MemberId) -> bool {
-        let volume = self
-            .disks
-            .as_ref()
-            .and_then(|disks| disks.mounted.get(&id.replica.0));
+        let volume = self.disks.as_ref().and_then(|disks| disks.mounted.get(&id.replica.0));
         let is_intact = volume.is_some_and(|volume| {
             !volume.is_corrupt && !volume.is_foreign && volume.directory_id == Some(id.directory_id)
         });
@@ -78,10 +72,7 @@ impl<M: Simulated> World<'_, M> {
         let paths = self.hosts[&id].disk.paths();
         let is_final =
             |path: &&PathBuf| path.extension().is_none_or(|extension| extension != "tmp");
-        paths
-            .iter()
-            .filter(is_final)
-            .any(|path| path.starts_with(dir))
+        paths.iter().filter(is_final).any(|path| path.starts_with(dir))
     }
 
     /// Records a fault, after which the cluster may stop committing.
@@ -139,15 +130,9 @@ impl<M: Simulated> World<'_, M> {
         let directory_id = config.id.directory_id;
         let cluster = config.cluster;
         let is_foreign = ![0, cluster].contains(&self.cluster);
-        let is_successor = self
-            .checks
-            .members()
-            .member(config.id.replica)
-            .is_some_and(|member| {
-                member
-                    .replacement
-                    .is_some_and(|new| new.directory_id == directory_id)
-            });
+        let is_successor = self.checks.members().member(config.id.replica).is_some_and(|member| {
+            member.replacement.is_some_and(|new| new.directory_id == directory_id)
+        });
         if is_foreign && self.volume(id).is_foreign {
             self.reach("member left over from before a recovery ignored");
         } else if is_successor && last == 0 {
@@ -215,11 +200,7 @@ impl<M: Simulated> World<'_, M> {
         let Some(disks) = &self.disks else {
             return;
         };
-        let Some(aside) = disks
-            .mounted
-            .get(&id)
-            .and_then(|volume| volume.stored_aside)
-        else {
+        let Some(aside) = disks.mounted.get(&id).and_then(|volume| volume.stored_aside) else {
             return;
         };
         let is_former = |path: &Path| {
@@ -229,11 +210,7 @@ impl<M: Simulated> World<'_, M> {
         if self.has_files(id, OLD_DATA_DIR) {
             return;
         }
-        let is_retained = self.hosts[&id]
-            .disk
-            .paths()
-            .iter()
-            .any(|path| is_former(path));
+        let is_retained = self.hosts[&id].disk.paths().iter().any(|path| is_former(path));
         let unmounted = disks.unmounted.iter().map(|(volume, _)| volume);
         let mut volumes = disks.mounted.values().chain(unmounted);
         let has_copy =
@@ -262,14 +239,14 @@ impl<M: Simulated> World<'_, M> {
                 volume.needs_operator = true;
                 "state without a log or peers rejected"
             }
-            StartError::Blocked {
-                reason: StopReason::Diverged { .. },
-                ..
-            } if volume.needs_operator => "diverged member refused to restart",
-            StartError::Blocked {
-                reason: StopReason::ClusterConflict { .. },
-                ..
-            } if volume.is_foreign || volume.needs_operator => {
+            StartError::Blocked { reason: StopReason::Diverged { .. }, .. }
+                if volume.needs_operator =>
+            {
+                "diverged member refused to restart"
+            }
+            StartError::Blocked { reason: StopReason::ClusterConflict { .. }, .. }
+                if volume.is_foreign || volume.needs_operator =>
+            {
                 "duplicate cluster refused to restart"
             }
             _ => return false,

@@ -83,15 +83,9 @@ impl Runtimes {
             builder.enable_all().build().expect("runtime should start")
         };
         if is_shared {
-            Self {
-                clients: build(None),
-                openraft: None,
-            }
+            Self { clients: build(None), openraft: None }
         } else {
-            Self {
-                clients: build(Some(1)),
-                openraft: Some(build(Some(16))),
-            }
+            Self { clients: build(Some(1)), openraft: Some(build(Some(16))) }
         }
     }
 }
@@ -99,9 +93,7 @@ impl Runtimes {
 fn measure_openraft(runtimes: &Runtimes, clients: u64, time: Duration) -> f64 {
     let own = runtimes.openraft.as_ref().unwrap_or(&runtimes.clients);
     let cluster = own.block_on(openraft_side::Cluster::start());
-    let rate = runtimes
-        .clients
-        .block_on(rate(clients, time, cluster.leader()));
+    let rate = runtimes.clients.block_on(rate(clients, time, cluster.leader()));
     own.block_on(cluster.stop());
     rate
 }

@@ -78,22 +78,14 @@ impl Cluster {
         let hub = Hub::default();
         let mut replicas = Vec::new();
         for id in 0..3 {
-            let replica = Raft::new(
-                id,
-                config.clone(),
-                hub.clone(),
-                Log::default(),
-                Machine::default(),
-            );
+            let replica =
+                Raft::new(id, config.clone(), hub.clone(), Log::default(), Machine::default());
             let replica = replica.await.expect("replica should start");
             hub.replicas.lock().unwrap().insert(id, replica.clone());
             replicas.push(replica);
         }
         let members: BTreeMap<u64, ()> = (0..3).map(|id| (id, ())).collect();
-        replicas[0]
-            .initialize(members)
-            .await
-            .expect("cluster should initialize");
+        replicas[0].initialize(members).await.expect("cluster should initialize");
         let wait = replicas[0].wait(Some(Duration::from_secs(20)));
         wait.current_leader(0, "replica 0 is leader")
             .await
@@ -237,10 +229,7 @@ impl RaftLogStorage<Types> for Log {
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let inner = self.inner.lock().unwrap();
         let last = inner.entries.back().map(|entry| entry.log_id());
-        Ok(LogState {
-            last_purged_log_id: inner.purged,
-            last_log_id: last.or(inner.purged),
-        })
+        Ok(LogState { last_purged_log_id: inner.purged, last_log_id: last.or(inner.purged) })
     }
 
     async fn get_log_reader(&mut self) -> Self {

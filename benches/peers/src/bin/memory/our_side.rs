@@ -40,10 +40,7 @@ impl Cluster {
     }
 
     fn find_leader(&self) -> Option<Replica<Machine>> {
-        self.replicas
-            .iter()
-            .find(|replica| replica.status().state == State::Leader)
-            .cloned()
+        self.replicas.iter().find(|replica| replica.status().state == State::Leader).cloned()
     }
 }
 

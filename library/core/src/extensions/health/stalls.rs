@@ -23,10 +23,7 @@ pub(crate) struct StallDetector {
 
 impl StallDetector {
     pub(crate) fn new(server: &Server) -> Self {
-        Self {
-            committed_at: server.now,
-            disk_lag: None,
-        }
+        Self { committed_at: server.now, disk_lag: None }
     }
 
     pub(crate) fn record_commit(&mut self, server: &Server) {

@@ -26,10 +26,7 @@ pub(crate) struct Estimator {
 impl Estimator {
     /// Starts from an existing estimate.
     pub(crate) fn new(estimate: Duration) -> Self {
-        Self {
-            estimate: estimate.min(TIMEOUT_MAX),
-            raised_at: None,
-        }
+        Self { estimate: estimate.min(TIMEOUT_MAX), raised_at: None }
     }
 
     /// Adopts a peer's estimate. A lower one takes effect gradually, because a new leader has not
@@ -145,11 +142,7 @@ mod tests {
         let mut estimator = Estimator::default();
         let start = Instant::ZERO;
         for millis in 0..20 {
-            estimator.raise(
-                start + 5_000 * MILLI,
-                start + millis * MILLI,
-                Timing::default(),
-            );
+            estimator.raise(start + 5_000 * MILLI, start + millis * MILLI, Timing::default());
         }
         assert_eq!(estimator.timeout(Timing::default()), 400 * MILLI);
     }

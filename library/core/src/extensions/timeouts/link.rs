@@ -40,20 +40,12 @@ pub(crate) struct Link {
 impl Link {
     /// Creates a link to a follower that counts as being in contact at `now`.
     pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            last_contact: now,
-            confirmed_at: now,
-            progress_at: now,
-            ..Self::default()
-        }
+        Self { last_contact: now, confirmed_at: now, progress_at: now, ..Self::default() }
     }
 
     /// Creates a link for a new leader, which starts from the estimate that it had as a candidate.
     pub(crate) fn with_estimate(server: &Server) -> Self {
-        Self {
-            estimator: Estimator::new(server.timeouts.estimate()),
-            ..Self::new(server.now)
-        }
+        Self { estimator: Estimator::new(server.timeouts.estimate()), ..Self::new(server.now) }
     }
 
     /// Returns the link after the follower has restarted. Its round trips remain valid.
@@ -89,12 +81,10 @@ impl Link {
         // for the follower's disk, so its delay is not a round-trip time.
         if sent_at > self.confirmed_at {
             self.estimator.raise(now, sent_at, server.config.timing);
-            self.estimator
-                .lower(now, sent_at, sent_at - self.confirmed_at);
+            self.estimator.lower(now, sent_at, sent_at - self.confirmed_at);
             // The data in flight accounts for at most its remaining transfer time.
             let transfer_delay = self.estimator.estimate().min(self.transfer_until - now);
-            self.allowance
-                .adopt(transfer_delay, sent_at - self.confirmed_at);
+            self.allowance.adopt(transfer_delay, sent_at - self.confirmed_at);
             self.confirmed_at = sent_at;
         }
         self.last_contact = now;
@@ -203,8 +193,7 @@ impl LateEntries {
             let estimates = peers.values().map(|peer| peer.link.estimator.estimate());
             let longest = estimates.max().unwrap_or_default();
             for link in peers.values_mut().map(|peer| &mut peer.link) {
-                link.estimator
-                    .raise_to_double(longest, server.config.timing);
+                link.estimator.raise_to_double(longest, server.config.timing);
                 link.allowance = link.estimator;
             }
         }

@@ -111,9 +111,7 @@ impl Timeouts {
     /// term.
     fn with_backoff(&self, timeout: Duration) -> Duration {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
-        (timeout * 2u32.pow(doublings))
-            .min(TIMEOUT_MAX)
-            .max(timeout)
+        (timeout * 2u32.pow(doublings)).min(TIMEOUT_MAX).max(timeout)
     }
 }
 

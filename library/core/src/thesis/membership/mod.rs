@@ -82,10 +82,8 @@ impl Leader {
         }
         let next = server.membership().with_changes(changes);
         let next = next.map_err(Rejection::Change)?;
-        self.check_claims(server, changes)
-            .map_err(Rejection::Change)?;
-        self.begin_change(server, number, &next)
-            .map_err(Rejection::Change)
+        self.check_claims(server, changes).map_err(Rejection::Change)?;
+        self.begin_change(server, number, &next).map_err(Rejection::Change)
     }
 
     /// Appends `next`, provided that its voters can commit.
@@ -170,9 +168,7 @@ impl Leader {
             member.promote_when_caught_up
                 && has_caught_up(server, &self.peers, member.member_id(), Index::ZERO)
         });
-        waiting
-            .map(|learner| membership.promotion(learner.id))
-            .collect()
+        waiting.map(|learner| membership.promotion(learner.id)).collect()
     }
 }
 

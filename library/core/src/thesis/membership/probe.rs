@@ -42,16 +42,11 @@ impl Leader {
         next: &Membership,
     ) -> Result<(), ChangeError> {
         let now = server.now;
-        let responsive = self
-            .peers
-            .values()
-            .filter(|peer| peer.link.is_in_contact(server));
+        let responsive = self.peers.values().filter(|peer| peer.link.is_in_contact(server));
         let timeout = responsive
             .map(|peer| peer.link.timeout(server))
             .fold(server.election_timeout(), Duration::max);
-        self.probes
-            .0
-            .retain(|_, probe| now < probe.progress_at + 2 * timeout);
+        self.probes.0.retain(|_, probe| now < probe.progress_at + 2 * timeout);
         let voters: Vec<MemberId> = next.voting_ids().collect();
         // A new voter must have replicated the entry that added it to the cluster. Without that
         // entry, the voter would never start an election, even if no other replica were eligible to
@@ -99,9 +94,7 @@ impl Leader {
         next: &Membership,
         required: Index,
     ) -> Result<(), ChangeError> {
-        let mut new_voters = next
-            .voting_ids()
-            .filter(|id| !server.membership().votes(*id));
+        let mut new_voters = next.voting_ids().filter(|id| !server.membership().votes(*id));
         match new_voters.find(|id| !has_caught_up(server, &self.peers, *id, required)) {
             Some(id) => Err(ChangeError::Lagging(id.replica, self.lag(server, id))),
             None => Ok(()),
@@ -110,10 +103,7 @@ impl Leader {
 
     fn append_probe(&mut self, server: &mut Server) -> Probe {
         self.append(server, ProposalNumber::NONE, Proposal::noop());
-        Probe {
-            index: server.log.last_index(),
-            progress_at: server.now,
-        }
+        Probe { index: server.log.last_index(), progress_at: server.now }
     }
 
     fn check_probe(
@@ -122,9 +112,8 @@ impl Leader {
         next: &Membership,
         probe: Probe,
     ) -> Result<(), ChangeError> {
-        let durable = member_value(server, &self.peers, server.log.durable_index(), |peer| {
-            peer.match_index
-        });
+        let durable =
+            member_value(server, &self.peers, server.log.durable_index(), |peer| peer.match_index);
         check_quorum(next, |id| durable(id) >= probe.index)?;
         self.check_new_voters(server, next, probe.index)?;
         witness::check_successor(server, &self.peers, next, probe.index)

@@ -45,10 +45,6 @@ impl Raft {
             return;
         }
         self.is_removed = true;
-        self.server.report(if is_replaced {
-            RaftEvent::Replaced
-        } else {
-            RaftEvent::Removed
-        });
+        self.server.report(if is_replaced { RaftEvent::Replaced } else { RaftEvent::Removed });
     }
 }

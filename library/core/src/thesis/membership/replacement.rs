@@ -56,20 +56,14 @@ impl Leader {
             } else if has_caught_up(server, &self.peers, new_id, required)
                 && self.is_silent(server, old)
             {
-                Some(Replacement {
-                    is_promoted: true,
-                    ..new
-                })
+                Some(Replacement { is_promoted: true, ..new })
             } else {
                 continue;
             };
             let mut next = membership.next_version();
             next.members[offset].replacement = replacement;
             let next = membership.step_toward(next);
-            if self
-                .begin_change(server, ProposalNumber::NONE, &next)
-                .is_ok()
-            {
+            if self.begin_change(server, ProposalNumber::NONE, &next).is_ok() {
                 return;
             }
         }

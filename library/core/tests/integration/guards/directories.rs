@@ -58,10 +58,7 @@ fn claim_waits_for_a_leadership_transfer() {
 #[test]
 fn replacement_is_not_ready_in_the_joint_membership() {
     let mut joint = replaced(2, 1);
-    joint.members[0].replacement = Some(Replacement {
-        directory_id: 101,
-        is_promoted: true,
-    });
+    joint.members[0].replacement = Some(Replacement { directory_id: 101, is_promoted: true });
     assert!(!Replica::new(joint.clone()).raft.is_committed_voter());
     assert!(Replica::new(joint.leave_joint()).raft.is_committed_voter());
 }

@@ -11,10 +11,7 @@ use super::replica::{Replica, empty_append, from, members};
 use crate::peer::member_id;
 
 fn acknowledged(acknowledged: Option<u64>) -> Body {
-    Body::AppendEntries(AppendEntries {
-        acknowledged: acknowledged.map(Index),
-        ..empty_append()
-    })
+    Body::AppendEntries(AppendEntries { acknowledged: acknowledged.map(Index), ..empty_append() })
 }
 
 #[test]
@@ -25,10 +22,7 @@ fn divergence_is_reported_once_it_is_durable() {
     let raft = &mut replica.raft;
     let at = LogId::new(1, 2);
     let writes = [LogId::default(), at].map(|prev_log| {
-        let append = AppendEntries {
-            prev_log,
-            ..empty_append()
-        };
+        let append = AppendEntries { prev_log, ..empty_append() };
         let mut message = from(3, Body::AppendEntries(append));
         message.term = 2;
         raft.step(now, Input::Message(message.into()));
@@ -101,10 +95,7 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
             promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
-            outcome: AppendOutcome::Rejected {
-                prev_log_index: Index(1),
-                hint: LogId::default(),
-            },
+            outcome: AppendOutcome::Rejected { prev_log_index: Index(1), hint: LogId::default() },
         };
         let effects = leader.receive(from(2, Body::AppendEntriesReply(reply)));
         let has_entries =

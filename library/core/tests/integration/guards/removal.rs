@@ -7,10 +7,7 @@ use super::replica::{Replica, from, members, members_of, pre_vote, replaced};
 
 /// Delivers a notice from a member that has committed `index`, and returns whether it is accepted.
 fn accepts_notice(replica: &mut Replica, index: u64) -> bool {
-    let notice = Body::Removed {
-        committed: LogId::new(index, 1),
-        is_replaced: false,
-    };
+    let notice = Body::Removed { committed: LogId::new(index, 1), is_replaced: false };
     let effects = replica.receive(from(2, notice));
     effects.events.contains(&RaftEvent::Removed)
 }

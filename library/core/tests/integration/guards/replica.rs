@@ -22,10 +22,7 @@ pub fn members(version: u64) -> Membership {
 }
 
 pub fn members_of(version: u64, ids: &[u64]) -> Membership {
-    Membership {
-        version,
-        ..voters(ids.iter().copied())
-    }
+    Membership { version, ..voters(ids.iter().copied()) }
 }
 
 /// Returns [`members`], but with `id` in the directory `900 + id`.
@@ -98,29 +95,14 @@ impl Replica {
         let mut config = config(1);
         let mut hard_state = HardState::default();
         adjust(&mut config, &mut hard_state);
-        let base = SnapshotMeta {
-            membership,
-            ..SnapshotMeta::default()
-        };
-        let restored = Restored {
-            hard_state,
-            base,
-            ..Restored::default()
-        };
+        let base = SnapshotMeta { membership, ..SnapshotMeta::default() };
+        let restored = Restored { hard_state, base, ..Restored::default() };
         let raft = Raft::new(config, restored, Now::default());
-        Self {
-            raft: raft.expect("timeouts should be valid"),
-            clock: 0,
-            hard_state,
-            proposals: 0,
-        }
+        Self { raft: raft.expect("timeouts should be valid"), clock: 0, hard_state, proposals: 0 }
     }
 
     pub fn now(&self) -> Now {
-        Now {
-            monotonic: self.clock,
-            wall: 0,
-        }
+        Now { monotonic: self.clock, wall: 0 }
     }
 
     /// Processes an input, and completes all resulting writes.

@@ -25,12 +25,7 @@ pub fn describe(event: &Event) -> String {
                 .to_owned()
         }
         Event::DiskFree => "的日志又可以增长了".to_owned(),
-        Event::SlowLeader {
-            round_trip,
-            sync_lag,
-            apply_lag,
-            successor,
-        } => format!(
+        Event::SlowLeader { round_trip, sync_lag, apply_lag, successor } => format!(
             "较慢，正在把领导权移交给 {successor}：到多数副本的往返时间 {round_trip:.1?}，\
              刷盘延迟 {sync_lag:.1?}，应用延迟 {apply_lag:.1?}"
         ),
@@ -53,11 +48,7 @@ fn member(member: &Member) -> String {
 
 fn raft(event: &RaftEvent) -> String {
     match event {
-        RaftEvent::Leadership {
-            term,
-            leader,
-            state,
-        } => match (state, leader) {
+        RaftEvent::Leadership { term, leader, state } => match (state, leader) {
             (State::Leader, _) => format!("成为任期 {term} 的领导者"),
             (State::Follower, Some(leader)) => format!("在任期 {term} 中跟随 {leader}"),
             (State::Candidate, _) => format!("在任期 {term} 中请求投票"),

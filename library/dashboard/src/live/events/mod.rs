@@ -28,10 +28,8 @@ pub fn page_event(time: impl FnOnce() -> f64, event: &Event) -> Option<PageEvent
             Event::Raft(RaftEvent::ElectionStarted(_) | RaftEvent::SteppedDown(_))
                 | Event::SlowLeader { .. }
         ),
-        text: without_error_text(event).unwrap_or_else(|| Text {
-            en: event.to_string(),
-            zh: chinese::describe(event),
-        }),
+        text: without_error_text(event)
+            .unwrap_or_else(|| Text { en: event.to_string(), zh: chinese::describe(event) }),
     })
 }
 
@@ -47,10 +45,9 @@ fn without_error_text(event: &Event) -> Option<Text> {
             "正在修复丢失或损坏的数据，原因见它的运行日志",
         ),
         Event::Stopped(StopReason::Requested) => ("was stopped", "应要求停止运行"),
-        Event::Stopped(StopReason::Removed) => (
-            "has stopped, because it was removed",
-            "已被移出集群，停止运行",
-        ),
+        Event::Stopped(StopReason::Removed) => {
+            ("has stopped, because it was removed", "已被移出集群，停止运行")
+        }
         Event::Stopped(StopReason::Replaced) => (
             "has stopped, because another data directory has replaced its own",
             "的数据目录已被另一个数据目录取代，停止运行",
@@ -61,25 +58,17 @@ fn without_error_text(event: &Event) -> Option<Text> {
         ),
         _ => return None,
     };
-    Some(Text {
-        en: en.into(),
-        zh: zh.into(),
-    })
+    Some(Text { en: en.into(), zh: zh.into() })
 }
 
 fn kind(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::Raft(RaftEvent::FollowerMatched(_)) => return None,
         // Skip the intermediate states between the start of a campaign and its result.
-        Event::Raft(RaftEvent::Leadership {
-            state: State::PreCandidate,
-            ..
-        }) => return None,
-        Event::Raft(RaftEvent::Leadership {
-            state: State::Follower,
-            leader: None,
-            ..
-        }) => return None,
+        Event::Raft(RaftEvent::Leadership { state: State::PreCandidate, .. }) => return None,
+        Event::Raft(RaftEvent::Leadership { state: State::Follower, leader: None, .. }) => {
+            return None;
+        }
         Event::Raft(
             RaftEvent::Leadership { .. }
             | RaftEvent::ElectionStarted(_)

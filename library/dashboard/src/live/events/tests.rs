@@ -8,18 +8,11 @@ use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, TransferReaso
 use super::*;
 
 const OTHER: ReplicaId = ReplicaId(0xabcd_ef01_2345_6789);
-const AT: LogId = LogId {
-    index: 104,
-    term: 5,
-};
+const AT: LogId = LogId { index: 104, term: 5 };
 const TIME: Duration = Duration::from_micros(412_345);
 
 fn leadership(state: State, leader: Option<ReplicaId>) -> RaftEvent {
-    RaftEvent::Leadership {
-        term: 7,
-        leader,
-        state,
-    }
+    RaftEvent::Leadership { term: 7, leader, state }
 }
 
 /// Returns every Raft event, with every cause.
@@ -64,10 +57,7 @@ fn raft_events() -> Vec<RaftEvent> {
 
 fn members() -> Membership {
     let mut members = [1, 2, 3, 4, 5].map(|id| Member::voter(id, "address"));
-    members[0].replacement = Some(Replacement {
-        directory_id: 9,
-        is_promoted: false,
-    });
+    members[0].replacement = Some(Replacement { directory_id: 9, is_promoted: false });
     members[1].next_role = None;
     members[2].role = None;
     members[3].next_role = Some(Role::Learner);
@@ -94,12 +84,7 @@ fn all_events() -> Vec<Event> {
         Event::DiskFull,
         Event::DiskFree,
         Event::TimeoutDoubled(TIME),
-        Event::SlowLeader {
-            round_trip: TIME,
-            sync_lag: TIME,
-            apply_lag: TIME,
-            successor: OTHER,
-        },
+        Event::SlowLeader { round_trip: TIME, sync_lag: TIME, apply_lag: TIME, successor: OTHER },
         Event::Warning("secret".into()),
         Event::Repair(Repair::new("secret".into(), SystemTime::UNIX_EPOCH)),
         Event::Synced(TIME),
@@ -114,9 +99,8 @@ fn figures(text: &str) -> Vec<&str> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "@.".contains(c);
     let words = text.split(|c| !is_part(c));
     let words = words.map(|word| word.trim_matches('.'));
-    let mut figures: Vec<&str> = words
-        .filter(|word| word.contains(|c: char| c.is_ascii_digit()))
-        .collect();
+    let mut figures: Vec<&str> =
+        words.filter(|word| word.contains(|c: char| c.is_ascii_digit())).collect();
     figures.sort_unstable();
     figures
 }

@@ -31,8 +31,7 @@ struct Latest {
 
 impl Latest {
     fn is_current(&self) -> bool {
-        self.received_at
-            .is_some_and(|at| at.elapsed() < REPORT_TIMEOUT)
+        self.received_at.is_some_and(|at| at.elapsed() < REPORT_TIMEOUT)
     }
 }
 
@@ -40,11 +39,7 @@ impl ClusterState {
     pub fn update(&mut self, (source, batch): Update) {
         let Some(batch) = batch else {
             self.has_own_replica_stopped |= source == Source::Own;
-            for latest in self
-                .latest
-                .values_mut()
-                .filter(|latest| latest.source == source)
-            {
+            for latest in self.latest.values_mut().filter(|latest| latest.source == source) {
                 latest.received_at = None;
             }
             return;
@@ -83,11 +78,7 @@ impl ClusterState {
         // A source describes one replica at a time, which bounds the size of a frame.
         self.latest.retain(|_, latest| latest.source != *source);
         self.events.extend(report.events.iter().cloned());
-        let latest = Latest {
-            source: source.clone(),
-            received_at: Some(Instant::now()),
-            report,
-        };
+        let latest = Latest { source: source.clone(), received_at: Some(Instant::now()), report };
         self.latest.insert(latest.report.replica.id.clone(), latest);
     }
 
@@ -107,11 +98,7 @@ impl ClusterState {
             part: members.get(id).copied().unwrap_or(MemberRole::None),
             ..self.replica(id, has_peers)
         });
-        Frame {
-            time,
-            replicas: replicas.collect(),
-            events: std::mem::take(&mut self.events),
-        }
+        Frame { time, replicas: replicas.collect(), events: std::mem::take(&mut self.events) }
     }
 
     fn reporting(&self) -> impl Iterator<Item = &Replica> {
@@ -134,19 +121,13 @@ impl ClusterState {
         // Only a leader is in contact with all members. If there is a leader that does not report,
         // a missing report says nothing about the replica.
         let leader_reports = self.reporting().any(|other| other.state == State::Leader);
-        let has_leader = self
-            .reporting()
-            .any(|other| current_leader(other).is_some());
+        let has_leader = self.reporting().any(|other| current_leader(other).is_some());
         let condition = if leader_reports || (has_peers && !has_leader) {
             Condition::Silent
         } else {
             Condition::Unknown
         };
-        Replica {
-            condition,
-            is_inferred: true,
-            ..Replica::default()
-        }
+        Replica { condition, is_inferred: true, ..Replica::default() }
     }
 
     /// Describes a replica that responds to a leader.
@@ -185,10 +166,7 @@ impl ClusterState {
 /// Returns the leader from which a follower currently receives heartbeats.
 fn current_leader(follower: &Replica) -> Option<&str> {
     let timer = follower.timer?;
-    follower
-        .leader
-        .as_deref()
-        .filter(|_| timer.elapsed < timer.timeout)
+    follower.leader.as_deref().filter(|_| timer.elapsed < timer.timeout)
 }
 
 #[cfg(test)]
@@ -217,10 +195,7 @@ mod tests {
     }
 
     fn peer(report: Option<Report>) -> Update {
-        (
-            Source::Peer("url".into()),
-            report.map(|report| vec![report.into()]),
-        )
+        (Source::Peer("url".into()), report.map(|report| vec![report.into()]))
     }
 
     fn conditions(frame: &Frame) -> Vec<Condition> {
@@ -249,10 +224,7 @@ mod tests {
         cluster.update(peer(Some(report("2", 1, 1))));
         assert_eq!(conditions(&cluster.frame(0.0, true)), [Runs, Runs, Silent]);
         cluster.update(peer(None));
-        assert_eq!(
-            conditions(&cluster.frame(0.0, true)),
-            [Runs, Silent, Silent]
-        );
+        assert_eq!(conditions(&cluster.frame(0.0, true)), [Runs, Silent, Silent]);
     }
 
     #[test]
@@ -264,10 +236,7 @@ mod tests {
         cluster.update(own(report("1", 1, 1)));
         foreign.micros += 1;
         cluster.update(peer(Some(foreign)));
-        assert_eq!(
-            conditions(&cluster.frame(0.0, true)),
-            [Runs, Silent, Silent]
-        );
+        assert_eq!(conditions(&cluster.frame(0.0, true)), [Runs, Silent, Silent]);
     }
 
     #[test]
@@ -294,10 +263,7 @@ mod tests {
         {
             let mut follower = report("1", 1, elapsed);
             follower.replica.leader = Some("2".into());
-            follower.replica.timer = Some(Timer {
-                elapsed: elapsed as f64,
-                timeout: 400.0,
-            });
+            follower.replica.timer = Some(Timer { elapsed: elapsed as f64, timeout: 400.0 });
             cluster.update(own(follower));
             let frame = cluster.frame(0.0, has_peers);
             assert_eq!(conditions(&frame), [Runs, leader, Unknown]);

@@ -47,11 +47,7 @@ pub struct Merge {
 
 impl Merger {
     pub fn new(own: Option<Recorder>, peers: Arc<dyn Peers>) -> Self {
-        Self {
-            own,
-            peers,
-            running: Mutex::default(),
-        }
+        Self { own, peers, running: Mutex::default() }
     }
 
     /// Returns the merge task, and starts it if necessary.
@@ -154,9 +150,7 @@ impl MergeTask {
         let mut frame = self.cluster.frame(time, has_peers);
         self.peers.adjust(&mut frame);
         // Sorting by length first puts 10 after 9.
-        frame
-            .replicas
-            .sort_by_key(|replica| (replica.name.len(), replica.name.clone()));
+        frame.replicas.sort_by_key(|replica| (replica.name.len(), replica.name.clone()));
         frame.events.sort_by(|a, b| a.time.total_cmp(&b.time));
         let has_events = !frame.events.is_empty();
         self.frames.publish(frame, has_events);

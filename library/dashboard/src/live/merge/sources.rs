@@ -45,12 +45,7 @@ impl Sources {
     pub fn new(own: Option<Recorder>, peers: Arc<dyn Peers>) -> Self {
         let (sender, receiver) = channel(QUEUE_MAX);
         let own = own.map(|own| (Source::Own, spawn(read_own(own, sender.clone()))));
-        let mut sources = Self {
-            peers,
-            tasks: own.into_iter().collect(),
-            sender,
-            receiver,
-        };
+        let mut sources = Self { peers, tasks: own.into_iter().collect(), sender, receiver };
         sources.refresh();
         sources
     }

@@ -22,11 +22,7 @@ fn leader_plans_a_change_or_rejects_the_request() {
     let new = |id: u64| MemberId::new(id, 200);
     let claim = |id| Ok(Change::Claim(new(id)));
     let add = |witness| {
-        Ok(Change::Add(Member {
-            directory_id: Some(200),
-            witness,
-            ..Member::voter(5, "5")
-        }))
+        Ok(Change::Add(Member { directory_id: Some(200), witness, ..Member::voter(5, "5") }))
     };
     // The id, address, token, `may_add` and `witness` of a request, and the expected result.
     for row in [
@@ -55,11 +51,7 @@ fn leader_plans_a_change_or_rejects_the_request() {
             may_add,
             initial_members: Vec::new(),
         };
-        assert_eq!(
-            plan_change(&listed, new(id), &request),
-            *expected,
-            "{row:?}"
-        );
+        assert_eq!(plan_change(&listed, new(id), &request), *expected, "{row:?}");
     }
 }
 
@@ -68,10 +60,7 @@ fn reply_of_leader<M: RawStateMachine>(
     machine: fn() -> M,
     witness: bool,
 ) -> Result<Membership, JoinError> {
-    let mut first = SnapshotMeta {
-        membership: membership(3),
-        ..SnapshotMeta::default()
-    };
+    let mut first = SnapshotMeta { membership: membership(3), ..SnapshotMeta::default() };
     first.membership.members[0].witness = witness;
     let mut leader = Node::new(
         Replica::builder(1).idle(1),
@@ -81,10 +70,8 @@ fn reply_of_leader<M: RawStateMachine>(
         Tasks::new(1, Default::default()),
     );
     // A witness with an empty log cannot be elected.
-    let append = AppendEntries {
-        entries: [fixture::command(1, "")].into(),
-        ..fixture::empty_append()
-    };
+    let append =
+        AppendEntries { entries: [fixture::command(1, "")].into(), ..fixture::empty_append() };
     leader.deliver(Message {
         cluster: CLUSTER,
         from: member_id(2),
@@ -106,12 +93,6 @@ fn reply_of_leader<M: RawStateMachine>(
 /// An admitted joiner may discard its data, which a witness cannot replace.
 #[test]
 fn witness_leader_admits_nobody() {
-    assert_eq!(
-        reply_of_leader(Journal::default, false),
-        rejected(1, JoinRejection::InProgress)
-    );
-    assert_eq!(
-        reply_of_leader(|| WITNESS, true),
-        rejected(1, JoinRejection::NoLeader)
-    );
+    assert_eq!(reply_of_leader(Journal::default, false), rejected(1, JoinRejection::InProgress));
+    assert_eq!(reply_of_leader(|| WITNESS, true), rejected(1, JoinRejection::NoLeader));
 }

@@ -20,17 +20,12 @@ fn member_id(id: u64) -> MemberId {
 }
 
 fn voters(count: u64) -> Vec<Member> {
-    (1..=count)
-        .map(|id| Member::voter(id, id.to_string()))
-        .collect()
+    (1..=count).map(|id| Member::voter(id, id.to_string())).collect()
 }
 
 /// Returns the membership of a cluster whose members have all joined.
 fn membership(count: u64) -> Membership {
-    let joined = |member: Member| Member {
-        directory_id: Some(100 + member.id.0),
-        ..member
-    };
+    let joined = |member: Member| Member { directory_id: Some(100 + member.id.0), ..member };
     Membership {
         cluster: CLUSTER,
         token_hash: token_hash("token"),
@@ -75,13 +70,7 @@ fn idle(id: u64) -> Joiner {
 }
 
 fn restored(id: u64, settings_hash: u64) -> Joiner {
-    with_data(
-        id,
-        Data::Restored(Membership {
-            settings_hash,
-            ..membership(3)
-        }),
-    )
+    with_data(id, Data::Restored(Membership { settings_hash, ..membership(3) }))
 }
 
 fn poll(joiner: &mut Joiner, now: u64) -> Result<Membership, JoinError> {
@@ -92,10 +81,7 @@ fn poll(joiner: &mut Joiner, now: u64) -> Result<Membership, JoinError> {
 }
 
 fn rejected(by: u64, reason: JoinRejection) -> Result<Membership, JoinError> {
-    Err(JoinError::Rejected {
-        by: ReplicaId(by),
-        reason,
-    })
+    Err(JoinError::Rejected { by: ReplicaId(by), reason })
 }
 
 fn missing(id: u64) -> Result<Membership, JoinError> {
@@ -104,11 +90,7 @@ fn missing(id: u64) -> Result<Membership, JoinError> {
 
 /// Returns a reply of replica 2 to replica 1.
 fn reply(cluster: u64, outcome: JoinOutcome) -> Message {
-    let reply = JoinReply {
-        address: "1".into(),
-        process: 1,
-        outcome,
-    };
+    let reply = JoinReply { address: "1".into(), process: 1, outcome };
     Message {
         cluster,
         from: member_id(2),
@@ -126,10 +108,7 @@ struct Network {
 
 impl Network {
     fn new(joiners: impl IntoIterator<Item = Joiner>) -> Self {
-        let mut network = Self {
-            joiners: BTreeMap::new(),
-            now: 0,
-        };
+        let mut network = Self { joiners: BTreeMap::new(), now: 0 };
         for joiner in joiners {
             network.start(joiner);
         }
@@ -151,10 +130,8 @@ impl Network {
             for joiner in self.joiners.values_mut() {
                 drop(poll(joiner, self.now));
             }
-            while let Some((to, message)) = self
-                .joiners
-                .values_mut()
-                .find_map(|joiner| joiner.outbox.pop())
+            while let Some((to, message)) =
+                self.joiners.values_mut().find_map(|joiner| joiner.outbox.pop())
             {
                 if let Some(joiner) = self.joiners.get_mut(&to) {
                     joiner.handle(self.now, *message);
@@ -179,11 +156,9 @@ fn founder_waits_for_all_initial_members() {
 
 #[test]
 fn witness_is_never_the_founder() {
-    let mut network = Network::new([1, 2, 3].map(|id| {
-        joiner(id, Data::Empty, |settings| {
-            settings.members[0].witness = true
-        })
-    }));
+    let mut network = Network::new(
+        [1, 2, 3].map(|id| joiner(id, Data::Empty, |settings| settings.members[0].witness = true)),
+    );
     network.get(1).is_witness = true;
     assert_eq!(network.run(1), missing(2));
     assert!(network.run(2).unwrap().is_witness(ReplicaId(1)));
@@ -217,9 +192,7 @@ fn other_backup_blocks_a_bootstrap() {
 #[test]
 fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
     let mut network = Network::new([1, 2, 3].map(empty));
-    network
-        .get(3)
-        .remember(&membership(4), "members".into(), false);
+    network.get(3).remember(&membership(4), "members".into(), false);
     assert_eq!(network.run(1), rejected(3, JoinRejection::NotReady));
     let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(3), Err(error));
@@ -230,9 +203,7 @@ fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
 #[test]
 fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
     let mut network = Network::new([empty(1), empty(2), empty(3), idle(4)]);
-    network
-        .get(1)
-        .remember(&membership(4), "members".into(), false);
+    network.get(1).remember(&membership(4), "members".into(), false);
     network.get(4).data = Data::StateOnly(CLUSTER);
     let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(1), Err(error));
@@ -254,9 +225,7 @@ fn cluster_that_is_admitting_the_founder_blocks_a_bootstrap() {
 #[test]
 fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
     let sole = |address| {
-        joiner(1, Data::Empty, |settings| {
-            settings.members = vec![Member::voter(1, address)]
-        })
+        joiner(1, Data::Empty, |settings| settings.members = vec![Member::voter(1, address)])
     };
     assert!(poll(&mut sole("127.0.0.1:1"), 0).is_ok());
     let mut remote = sole("10.0.0.1:1");
@@ -271,10 +240,7 @@ fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
     for is_repairing in [false, true] {
         let mut sole = joiner(1, Data::Empty, |settings| settings.members = voters(1));
         sole.remember(&membership(3), "members".into(), is_repairing);
-        assert!(matches!(
-            poll(&mut sole, 0),
-            Err(JoinError::FormerMembers(..))
-        ));
+        assert!(matches!(poll(&mut sole, 0), Err(JoinError::FormerMembers(..))));
         assert_eq!(!sole.outbox.is_empty(), is_repairing);
     }
 }
@@ -386,21 +352,14 @@ fn idle_replica_reports_that_it_declines_a_list() {
 #[test]
 fn acceptance_must_list_the_directory_and_match_the_data() {
     let is_admitted = |data, cluster, membership| {
-        let committed = SnapshotMeta {
-            membership,
-            ..SnapshotMeta::default()
-        };
+        let committed = SnapshotMeta { membership, ..SnapshotMeta::default() };
         let mut joiner = with_data(1, data);
         joiner.handle(0, reply(cluster, JoinOutcome::Accepted(committed)));
         poll(&mut joiner, 0).is_ok()
     };
     assert!(is_admitted(Data::Empty, CLUSTER, membership(3)));
     assert!(!is_admitted(Data::Empty, 0, membership(3)));
-    assert!(!is_admitted(
-        Data::Empty,
-        CLUSTER,
-        Membership::initial(voters(3))
-    ));
+    assert!(!is_admitted(Data::Empty, CLUSTER, Membership::initial(voters(3))));
     for data in [Data::Corrupt, Data::StateOnly] {
         assert!(is_admitted(data(CLUSTER), CLUSTER, membership(3)));
         assert!(!is_admitted(data(CLUSTER + 1), CLUSTER, membership(3)));
@@ -411,10 +370,7 @@ fn acceptance_must_list_the_directory_and_match_the_data() {
 fn restored_directory_is_not_admitted_by_a_cluster_from_another_backup() {
     let accepted_by = |settings_hash| {
         let committed = SnapshotMeta {
-            membership: Membership {
-                settings_hash,
-                ..membership(3)
-            },
+            membership: Membership { settings_hash, ..membership(3) },
             ..SnapshotMeta::default()
         };
         let mut joiner = restored(1, 7);
@@ -430,11 +386,7 @@ fn restored_directory_is_not_admitted_by_a_cluster_from_another_backup() {
 fn join_tries_other_addresses_only_after_two_seconds_of_silence() {
     let destinations = |joiner: &mut Joiner, now| {
         drop(poll(joiner, now));
-        joiner
-            .outbox
-            .drain(..)
-            .map(|(address, _)| address)
-            .collect::<Vec<_>>()
+        joiner.outbox.drain(..).map(|(address, _)| address).collect::<Vec<_>>()
     };
     let mut joiner = joiner(1, Data::Empty, |settings| {
         settings.mode = Mode::Join;

@@ -20,11 +20,7 @@ enum State {
 
 impl Candidate {
     fn new(address: &str) -> Self {
-        Self {
-            address: address.into(),
-            state: State::Untested,
-            waiting_since: None,
-        }
+        Self { address: address.into(), state: State::Untested, waiting_since: None }
     }
 
     fn is_confirmed(&self) -> bool {
@@ -67,10 +63,7 @@ impl Peer {
     /// worked, because a single lost ping or a full queue makes an address fail.
     pub(super) fn route(&self) -> Option<&Arc<str>> {
         let preferred = self.candidates().next()?;
-        let last = self
-            .last_confirmed
-            .as_ref()
-            .filter(|_| preferred.state == State::Failed);
+        let last = self.last_confirmed.as_ref().filter(|_| preferred.state == State::Failed);
         self.confirmed().or(last).or(Some(&preferred.address))
     }
 
@@ -98,9 +91,7 @@ impl Peer {
 
     /// Stores a reported address, unless the previous one still works. Returns whether it is new.
     pub(super) fn report(&mut self, address: &str) -> bool {
-        let is_known = self
-            .candidates()
-            .any(|candidate| *candidate.address == *address);
+        let is_known = self.candidates().any(|candidate| *candidate.address == *address);
         let is_new = !is_known && !self.reported.as_ref().is_some_and(Candidate::is_confirmed);
         if is_new {
             self.reported = Some(Candidate::new(address));
@@ -150,8 +141,7 @@ impl Peer {
     }
 
     fn candidate(&mut self, address: &str) -> Option<&mut Candidate> {
-        self.candidates_mut()
-            .find(|candidate| *candidate.address == *address)
+        self.candidates_mut().find(|candidate| *candidate.address == *address)
     }
 
     fn candidates(&self) -> impl Iterator<Item = &Candidate> {

@@ -22,10 +22,8 @@ fn member_id(id: u64) -> MemberId {
 }
 
 fn members(members: &[(u64, &str)]) -> Vec<Member> {
-    let member = |(id, at): &(u64, &str)| Member {
-        directory_id: Some(*id),
-        ..Member::voter(*id, *at)
-    };
+    let member =
+        |(id, at): &(u64, &str)| Member { directory_id: Some(*id), ..Member::voter(*id, *at) };
     members.iter().map(member).collect()
 }
 

@@ -72,8 +72,7 @@ impl Health {
         } else if now < self.not_encoding_at + ENCODING_MAX {
             applicable = 0;
         }
-        self.sync
-            .observe(now, raft.durable_index(), raft.last().index);
+        self.sync.observe(now, raft.durable_index(), raft.last().index);
         self.apply.observe(now, raft.last_applied(), applicable);
     }
 
@@ -159,15 +158,9 @@ impl Health {
     }
 
     fn transfer(&mut self, now: Now, raft: &mut Raft, successor: ReplicaId, latency: u64) -> Event {
-        let previous = self
-            .backoff
-            .filter(|last| now.monotonic < last.until + BACKOFF_MAX);
+        let previous = self.backoff.filter(|last| now.monotonic < last.until + BACKOFF_MAX);
         let duration = previous.map_or(BACKOFF_MIN, |last| BACKOFF_MAX.min(2 * last.duration));
-        self.backoff = Some(BackoffPeriod {
-            latency,
-            duration,
-            until: now.monotonic + duration,
-        });
+        self.backoff = Some(BackoffPeriod { latency, duration, until: now.monotonic + duration });
         // The transfer may fail, and each attempt blocks proposals.
         self.no_transfer_before = now.monotonic + duration / 3;
         raft.step(now, Input::TransferToFaster(successor));

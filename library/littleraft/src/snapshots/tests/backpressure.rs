@@ -55,10 +55,7 @@ impl Snapshot for CountingView {
 fn source(env: &WorkerEnv) -> (Source, Arc<AtomicUsize>) {
     let written = Arc::new(AtomicUsize::new(0));
     let view = CountingView(written.clone());
-    (
-        Source::from_view(view, snapshot_at(9, 1), 1, CHUNK_BYTES, &env.workers).unwrap(),
-        written,
-    )
+    (Source::from_view(view, snapshot_at(9, 1), 1, CHUNK_BYTES, &env.workers).unwrap(), written)
 }
 
 fn check_chunk(source: &mut Source, number: usize) {
@@ -123,11 +120,8 @@ fn receive(env: &WorkerEnv, stager: Arc<BufferStager>, state: &str, count: usize
     let stream = intact_stream(state);
     let (mut sender, chunks) = mpsc::channel(count);
     for start in (0..stream.len()).step_by(CHUNK_BYTES).take(count) {
-        let chunk = chunk(
-            Content::Streamed(1),
-            &stream,
-            start..stream.len().min(start + CHUNK_BYTES),
-        );
+        let chunk =
+            chunk(Content::Streamed(1), &stream, start..stream.len().min(start + CHUNK_BYTES));
         sender.try_send((heartbeat().from, chunk.into())).unwrap();
     }
     let receiver = SnapshotReceiver {

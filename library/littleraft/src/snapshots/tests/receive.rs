@@ -16,14 +16,8 @@ use crate::tests::fixture::WorkerEnv;
 use crate::workers::Report;
 
 const AT: LogId = LogId { term: 1, index: 5 };
-const LEADER: MemberId = MemberId {
-    replica: ReplicaId(2),
-    directory_id: 2,
-};
-const NEXT_LEADER: MemberId = MemberId {
-    replica: ReplicaId(3),
-    directory_id: 3,
-};
+const LEADER: MemberId = MemberId { replica: ReplicaId(2), directory_id: 2 };
+const NEXT_LEADER: MemberId = MemberId { replica: ReplicaId(3), directory_id: 3 };
 
 struct Receiver {
     env: WorkerEnv,
@@ -32,10 +26,7 @@ struct Receiver {
 
 impl Receiver {
     fn new() -> Self {
-        Self {
-            env: WorkerEnv::new(),
-            chunks: mpsc::channel(0).0,
-        }
+        Self { env: WorkerEnv::new(), chunks: mpsc::channel(0).0 }
     }
 
     fn deliver(&mut self, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
@@ -60,9 +51,7 @@ impl Receiver {
     fn received(&self) -> Option<Vec<u8>> {
         let mut stream = self.env.storage.files.open(AT).ok()?;
         let mut read = Vec::new();
-        stream
-            .read_to_end(&mut read)
-            .expect("reading from memory should succeed");
+        stream.read_to_end(&mut read).expect("reading from memory should succeed");
         Some(read)
     }
 }
@@ -78,10 +67,7 @@ pub(super) fn intact_stream(state: &str) -> Vec<u8> {
 
 fn stored(stream: &[u8]) -> Content {
     let trailer = stream.last_chunk().expect("stream should have a trailer");
-    Content::File {
-        length: stream.len() as u64,
-        checksum: u32::from_le_bytes(*trailer),
-    }
+    Content::File { length: stream.len() as u64, checksum: u32::from_le_bytes(*trailer) }
 }
 
 /// Returns `stream[range]` as a chunk of `content`.
@@ -92,10 +78,7 @@ pub(super) fn chunk(
 ) -> InstallSnapshot {
     InstallSnapshot {
         rpc_id: 1,
-        base: SnapshotMeta {
-            position: AT,
-            ..SnapshotMeta::default()
-        },
+        base: SnapshotMeta { position: AT, ..SnapshotMeta::default() },
         content,
         offset: range.start as u64,
         data: Bytes::copy_from_slice(&stream[range.clone()]),
@@ -104,12 +87,7 @@ pub(super) fn chunk(
 }
 
 fn probe(chunk: &InstallSnapshot) -> InstallSnapshot {
-    InstallSnapshot {
-        offset: 0,
-        data: Bytes::new(),
-        done: false,
-        ..chunk.clone()
-    }
+    InstallSnapshot { offset: 0, data: Bytes::new(), done: false, ..chunk.clone() }
 }
 
 #[test]
@@ -152,23 +130,14 @@ fn chunks_of_different_snapshots_are_never_mixed() {
     let one = intact_stream("one state");
     let two = intact_stream("the state");
     assert_eq!(one.len(), two.len());
-    let mut members = SnapshotMeta {
-        position: AT,
-        membership: Membership::default(),
-        ..SnapshotMeta::default()
-    };
+    let mut members =
+        SnapshotMeta { position: AT, membership: Membership::default(), ..SnapshotMeta::default() };
     members.membership.version = 7;
-    let with_other_members = InstallSnapshot {
-        base: members,
-        ..chunk(stored(&one), &two, 9..two.len())
-    };
+    let with_other_members =
+        InstallSnapshot { base: members, ..chunk(stored(&one), &two, 9..two.len()) };
     for (case, from, other) in [
         ("stored", LEADER, chunk(stored(&two), &two, 9..two.len())),
-        (
-            "streamed",
-            LEADER,
-            chunk(Content::Streamed(1), &two, 9..two.len()),
-        ),
+        ("streamed", LEADER, chunk(Content::Streamed(1), &two, 9..two.len())),
         ("other membership", LEADER, with_other_members),
     ] {
         let mut receiver = Receiver::new();
@@ -221,26 +190,11 @@ fn invalid_chunks_are_rejected() {
     let stream = intact_stream("a state");
     let content = stored(&stream);
     receiver.deliver(LEADER, chunk(content, &stream, 0..9));
-    let beyond = InstallSnapshot {
-        offset: u64::MAX,
-        ..chunk(content, &stream, 9..stream.len())
-    };
-    assert_eq!(
-        receiver.deliver(LEADER, beyond),
-        SnapshotOutcome::NextOffset(9)
-    );
-    let too_long = InstallSnapshot {
-        offset: 9,
-        ..chunk(content, &stream, 0..stream.len())
-    };
-    assert_eq!(
-        receiver.deliver(LEADER, too_long),
-        SnapshotOutcome::Rejected
-    );
-    let endless = Content::File {
-        length: u64::MAX,
-        checksum: 7,
-    };
+    let beyond = InstallSnapshot { offset: u64::MAX, ..chunk(content, &stream, 9..stream.len()) };
+    assert_eq!(receiver.deliver(LEADER, beyond), SnapshotOutcome::NextOffset(9));
+    let too_long = InstallSnapshot { offset: 9, ..chunk(content, &stream, 0..stream.len()) };
+    assert_eq!(receiver.deliver(LEADER, too_long), SnapshotOutcome::Rejected);
+    let endless = Content::File { length: u64::MAX, checksum: 7 };
     let outcome = receiver.deliver(LEADER, chunk(endless, &stream, 0..9));
     assert_eq!(
         outcome,
@@ -255,23 +209,16 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
     let mut receiver = Receiver::new();
     let stream = intact_stream("a state");
     let [first, rest] = [0..9, 9..stream.len()].map(|range| chunk(stored(&stream), &stream, range));
-    for (is_corrupt, expected) in [
-        (true, SnapshotOutcome::Rejected),
-        (false, SnapshotOutcome::Received),
-    ] {
-        assert_eq!(
-            receiver.deliver(LEADER, first.clone()),
-            SnapshotOutcome::NextOffset(9)
-        );
+    for (is_corrupt, expected) in
+        [(true, SnapshotOutcome::Rejected), (false, SnapshotOutcome::Received)]
+    {
+        assert_eq!(receiver.deliver(LEADER, first.clone()), SnapshotOutcome::NextOffset(9));
         receiver.env.tasks.crash();
         if is_corrupt {
             receiver.env.disk.corrupt_snapshot(|length| length - 1);
         }
         receiver.env = receiver.env.restart();
-        assert_eq!(
-            receiver.deliver(NEXT_LEADER, probe(&rest)),
-            SnapshotOutcome::NextOffset(9)
-        );
+        assert_eq!(receiver.deliver(NEXT_LEADER, probe(&rest)), SnapshotOutcome::NextOffset(9));
         assert_eq!(receiver.deliver(NEXT_LEADER, rest.clone()), expected);
         assert_eq!(
             receiver.deliver(NEXT_LEADER, probe(&rest)),

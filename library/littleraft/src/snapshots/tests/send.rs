@@ -34,25 +34,16 @@ impl Leader {
             settings.chunk_bytes = 4;
             adjust(settings);
         });
-        cluster
-            .propose(node, "at least six chunks of data")
-            .unwrap();
+        cluster.propose(node, "at least six chunks of data").unwrap();
         cluster.restart_after_compaction(follower);
-        let mut leader = Self {
-            cluster,
-            node,
-            follower,
-            last: None,
-            rpc_id: 0,
-        };
+        let mut leader = Self { cluster, node, follower, last: None, rpc_id: 0 };
         assert_eq!(leader.reconnect(), "open file, probe");
         leader
     }
 
     /// Ends a partition, and waits for the next snapshot message.
     fn reconnect(&mut self) -> String {
-        self.cluster
-            .drop_messages(|message| matches!(message.body, Body::InstallSnapshot(_)));
+        self.cluster.drop_messages(|message| matches!(message.body, Body::InstallSnapshot(_)));
         self.cluster.until(|cluster| !cluster.dropped.is_empty());
         self.run_after(Duration::ZERO)
     }
@@ -60,8 +51,7 @@ impl Leader {
     /// Partitions the follower, and waits until the leader has lost contact.
     fn disconnect(&mut self) {
         self.cluster.isolate(self.follower);
-        self.cluster
-            .until(|cluster| cluster.nodes[self.node].status().followers.len() == 1);
+        self.cluster.until(|cluster| cluster.nodes[self.node].status().followers.len() == 1);
         self.run_after(Duration::ZERO);
     }
 
@@ -109,19 +99,8 @@ impl Leader {
         let status = self.node().status();
         let [from, to] = [self.follower, self.node].map(|node| status.members[node].member_id());
         let body = Body::InstallSnapshotReply(InstallSnapshotReply { rpc_id, outcome });
-        let process = self.cluster.nodes[self.follower]
-            .tasks
-            .host
-            .observed()
-            .process;
-        self.node().deliver(Message {
-            from,
-            to,
-            process,
-            term: status.term,
-            body,
-            ..heartbeat()
-        });
+        let process = self.cluster.nodes[self.follower].tasks.host.observed().process;
+        self.node().deliver(Message { from, to, process, term: status.term, body, ..heartbeat() });
         self.cluster.transmit();
         self.run_after(Duration::ZERO)
     }
@@ -132,11 +111,7 @@ fn duplicate_replies_are_ignored() {
     let mut leader = Leader::sending();
     let probe = leader.rpc_id;
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
-    assert_eq!(
-        leader.reply_to(probe, NextOffset(0)),
-        "",
-        "a duplicate reply should be ignored"
-    );
+    assert_eq!(leader.reply_to(probe, NextOffset(0)), "", "a duplicate reply should be ignored");
     let first = leader.rpc_id;
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
     assert_eq!(leader.reply_to(first, NextOffset(4)), "");
@@ -151,11 +126,7 @@ fn late_reply_to_an_earlier_snapshot_is_ignored() {
     leader.reply(Received);
     assert_eq!(leader.run_after(ELECTION_TIMEOUT), "open file, probe");
     assert_eq!(leader.reply_to(earlier, Received), "");
-    assert_eq!(
-        leader.run_after(ELECTION_TIMEOUT),
-        "probe",
-        "the transfer should continue"
-    );
+    assert_eq!(leader.run_after(ELECTION_TIMEOUT), "probe", "the transfer should continue");
 }
 
 #[test]
@@ -210,11 +181,7 @@ fn transfer_resumes_after_the_receiver_restarts() {
     leader.disconnect();
     assert_eq!(leader.run_after(5 * ELECTION_TIMEOUT), "");
     leader.cluster.restart(leader.follower);
-    assert_eq!(
-        leader.reconnect(),
-        "probe",
-        "the same snapshot should be resumed"
-    );
+    assert_eq!(leader.reconnect(), "probe", "the same snapshot should be resumed");
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
 }
 
@@ -225,14 +192,7 @@ fn snapshot_without_replies_is_given_up() {
     leader.disconnect();
     for (time, is_open) in [(60 * SECOND - TICK, true), (TICK, false)] {
         assert_eq!(leader.run_after(time), "");
-        assert_eq!(
-            leader
-                .node()
-                .tasks
-                .kinds()
-                .contains(&TaskKind::ReadSnapshot),
-            is_open
-        );
+        assert_eq!(leader.node().tasks.kinds().contains(&TaskKind::ReadSnapshot), is_open);
     }
     assert_eq!(leader.reconnect(), "open file, probe");
 }
@@ -247,10 +207,9 @@ fn rejected_snapshot_is_retried_after_backoff() {
 
 #[test]
 fn rejected_snapshot_is_not_resent() {
-    for (end, backoff, next) in [
-        (Rejected, 10, "open view, probe"),
-        (Received, 1, "open file, probe"),
-    ] {
+    for (end, backoff, next) in
+        [(Rejected, 10, "open view, probe"), (Received, 1, "open file, probe")]
+    {
         let mut leader = Leader::sending();
         leader.reply(end);
         assert_eq!(leader.run_after(backoff * ELECTION_TIMEOUT), next);
@@ -285,11 +244,7 @@ fn transfer_of_outdated_snapshot_is_abandoned() {
 fn chunks_respect_the_rate_limit() {
     let mut leader = Leader::sending_with(|settings| settings.config.snapshot_rate = Some(2));
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
-    assert_eq!(
-        leader.reply(NextOffset(4)),
-        "",
-        "four bytes take two seconds"
-    );
+    assert_eq!(leader.reply(NextOffset(4)), "", "four bytes take two seconds");
     assert_eq!(leader.run_after(2 * SECOND - TICK), "");
     assert_eq!(leader.run_after(TICK), "chunk at 4");
 }
@@ -307,10 +262,7 @@ fn on_a_long_link() -> Leader {
 
 #[test]
 fn window_grows_on_a_long_link() {
-    assert_eq!(
-        on_a_long_link().reply(NextOffset(12)),
-        "chunk at 12, chunk at 16, chunk at 20"
-    );
+    assert_eq!(on_a_long_link().reply(NextOffset(12)), "chunk at 12, chunk at 16, chunk at 20");
 }
 
 #[test]

@@ -98,13 +98,7 @@ impl Repair {
     /// Creates a repair that is still in progress.
     #[doc(hidden)]
     pub fn new(cause: String, started_at: SystemTime) -> Self {
-        Self {
-            cause,
-            started_at,
-            finished_at: None,
-            old_data: None,
-            waiting: None,
-        }
+        Self { cause, started_at, finished_at: None, old_data: None, waiting: None }
     }
 }
 
@@ -135,9 +129,7 @@ impl Observer {
         self.log(event);
         for listener in self.listeners.iter() {
             // The panic has been logged, and there is no request to fail.
-            drop(crate::callback::contain_panic("observer", || {
-                listener(event)
-            }));
+            drop(crate::callback::contain_panic("observer", || listener(event)));
         }
     }
 

@@ -55,9 +55,7 @@ fn decodes<T: Serialize + DeserializeOwned>(value: impl Serialize + DeserializeO
 #[test]
 fn only_buffered_values_hide_an_unknown_field() {
     assert!(!decodes::<Vec<Option<(u8, Old)>>>(vec![Some((1, NEW))]));
-    assert!(!decodes::<Result<Newtype<Old>, ()>>(Ok::<_, ()>(Newtype(
-        NEW
-    ))));
+    assert!(!decodes::<Result<Newtype<Old>, ()>>(Ok::<_, ()>(Newtype(NEW))));
     assert!(!decodes::<HashMap<Old, u8>>(HashMap::from([(NEW, 1)])));
     assert!(!decodes::<Adjacent<Old>>(Adjacent::Only(NEW)));
 

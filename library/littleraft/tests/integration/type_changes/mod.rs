@@ -87,42 +87,22 @@ const CHANGES: &[Change] = &[
         new: New::ReorderFields { gross: 9, fee: 2 },
         culprits: &[],
     },
-    Change {
-        name: "Add a variant",
-        old: Old::One,
-        new: New::One,
-        culprits: &[],
-    },
+    Change { name: "Add a variant", old: Old::One, new: New::One, culprits: &[] },
     Change {
         name: "Add a variant, and use it",
         old: Old::One,
         new: New::Added,
         culprits: &["Added"],
     },
-    Change {
-        name: "Remove a variant",
-        old: Old::Removed,
-        new: New::One,
-        culprits: &["Removed"],
-    },
+    Change { name: "Remove a variant", old: Old::Removed, new: New::One, culprits: &["Removed"] },
     Change {
         name: "Rename a variant",
         old: Old::FormerName,
         new: New::OtherName,
         culprits: &["FormerName", "OtherName"],
     },
-    Change {
-        name: "Reorder variants",
-        old: Old::One,
-        new: New::Two,
-        culprits: &[],
-    },
-    Change {
-        name: CHANGED_DEFAULT,
-        old: Old::One,
-        new: New::One,
-        culprits: &[],
-    },
+    Change { name: "Reorder variants", old: Old::One, new: New::Two, culprits: &[] },
+    Change { name: CHANGED_DEFAULT, old: Old::One, new: New::One, culprits: &[] },
 ];
 
 #[test]
@@ -138,10 +118,7 @@ fn changes_in_snapshots_have_the_documented_results() {
 #[test]
 fn unknown_field_in_a_received_snapshot_starts_no_repair() {
     fn start<C: Release>(hosts: &Hosts, builder: Builder<Account<C>>) -> Replica<Account<C>> {
-        let empty = || Account {
-            balance: 0,
-            deposits: Vec::new(),
-        };
+        let empty = || Account { balance: 0, deposits: Vec::new() };
         hosts.track(builder.start(empty).unwrap())
     }
     let hosts = Hosts::new();
@@ -174,11 +151,7 @@ fn check_table(takes_snapshots: bool) {
 }
 
 fn check_row(change: &Change, takes_snapshots: bool) {
-    let balance = if change.name == CHANGED_DEFAULT {
-        2 * FIRST_BALANCE
-    } else {
-        FIRST_BALANCE
-    };
+    let balance = if change.name == CHANGED_DEFAULT { 2 * FIRST_BALANCE } else { FIRST_BALANCE };
     let cluster = || Cluster::new(takes_snapshots);
     let results = [
         cluster().upgrade_one_by_one(change, balance),
@@ -199,11 +172,7 @@ fn describe(change: &Change, result: Result<(), Failure>) -> String {
         return "works".into();
     };
     let is_named = |name| message.contains(&format!("`{name}`"));
-    assert!(
-        change.culprits.iter().any(is_named),
-        "{}: {message}",
-        change.name
-    );
+    assert!(change.culprits.iter().any(is_named), "{}: {message}", change.name);
     format!("{release} stops")
 }
 
@@ -216,10 +185,7 @@ struct Failure {
 
 impl Failure {
     fn of<C: Release>(error: impl ToString) -> Self {
-        Self {
-            release: C::NAME,
-            message: error.to_string(),
-        }
+        Self { release: C::NAME, message: error.to_string() }
     }
 }
 
@@ -276,8 +242,7 @@ impl Cluster {
         balance: u64,
     ) -> Result<(), Failure> {
         self.run_all(from, FIRST_BALANCE).unwrap();
-        self.run_all(to, balance)
-            .inspect_err(|_| self.run_all(from, FIRST_BALANCE).unwrap())
+        self.run_all(to, balance).inspect_err(|_| self.run_all(from, FIRST_BALANCE).unwrap())
     }
 
     /// Starts all replicas with one release, proposes a command, and stops them.
@@ -301,10 +266,7 @@ impl Cluster {
             .members((1..=3).map(|id| (id, id.to_string())))
             .timing(short_timing())
             .disk(self.disks[id as usize - 1].clone())
-            .start(move || Account {
-                balance,
-                deposits: Vec::new(),
-            })
+            .start(move || Account { balance, deposits: Vec::new() })
             .map_err(Failure::of::<C>)
     }
 

@@ -20,11 +20,7 @@ pub(super) struct File {
 impl File {
     /// Creates a file whose content is durable.
     pub(super) fn synced(bytes: &[u8]) -> Self {
-        Self {
-            bytes: bytes.to_vec(),
-            durable: bytes.to_vec(),
-            dirty: BTreeSet::new(),
-        }
+        Self { bytes: bytes.to_vec(), durable: bytes.to_vec(), dirty: BTreeSet::new() }
     }
 
     /// Modifies the content, and makes the result durable.

@@ -100,11 +100,7 @@ impl SimDisk {
         let state = self.state();
 
         let copy = State {
-            files: state
-                .files
-                .iter()
-                .map(|file| File::synced(&file.bytes))
-                .collect(),
+            files: state.files.iter().map(|file| File::synced(&file.bytes)).collect(),
             live: state.live.clone(),
             durable: state.live.clone(),
             is_mounted: state.is_mounted,
@@ -164,11 +160,7 @@ impl SimDisk {
     /// Returns the contents of all files.
     pub fn contents(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let state = self.state();
-        state
-            .live
-            .iter()
-            .map(|(path, id)| (path.clone(), state.files[*id].bytes.clone()))
-            .collect()
+        state.live.iter().map(|(path, id)| (path.clone(), state.files[*id].bytes.clone())).collect()
     }
 
     /// Returns whether [`LOG_DIR`] is a file system of its own.
@@ -339,9 +331,7 @@ impl State {
     fn check_space(&mut self, id: usize, length: usize) -> io::Result<()> {
         let extra_bytes = length.saturating_sub(self.files[id].bytes.len()) as u64;
         if extra_bytes > 0
-            && self
-                .capacity
-                .is_some_and(|capacity| self.used() + extra_bytes > capacity)
+            && self.capacity.is_some_and(|capacity| self.used() + extra_bytes > capacity)
         {
             self.has_failed_operation = true;
             return Err(io::ErrorKind::StorageFull.into());

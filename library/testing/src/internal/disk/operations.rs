@@ -33,22 +33,13 @@ impl Drop for SimLock {
 
 impl SimDisk {
     fn file(&self, path: &Path, id: usize) -> SimFile {
-        SimFile {
-            disk: self.clone(),
-            id,
-            can_fail_to_read: !path.starts_with(MACHINE_DIR),
-        }
+        SimFile { disk: self.clone(), id, can_fail_to_read: !path.starts_with(MACHINE_DIR) }
     }
 }
 
 impl Disk for SimDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let id = self
-            .state()
-            .live
-            .get(path)
-            .copied()
-            .ok_or(io::ErrorKind::NotFound)?;
+        let id = self.state().live.get(path).copied().ok_or(io::ErrorKind::NotFound)?;
         Ok(Arc::new(self.file(path, id)))
     }
 
@@ -95,10 +86,7 @@ impl Disk for SimDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let state = self.state();
-        let inside = state
-            .live
-            .keys()
-            .filter_map(|path| path.strip_prefix(dir).ok());
+        let inside = state.live.keys().filter_map(|path| path.strip_prefix(dir).ok());
         let names = inside.filter_map(|path| path.iter().next()?.to_str());
         let names: BTreeSet<String> = names.map(String::from).collect();
         Ok(names.into_iter().collect())
@@ -107,10 +95,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin_operation()?;
-        let latest = state
-            .moves
-            .iter()
-            .rposition(|moved| moved.directories.contains(dir));
+        let latest = state.moves.iter().rposition(|moved| moved.directories.contains(dir));
         state.commit_moves(latest.map_or(0, |at| at + 1));
         let is_in_dir = |path: &Path| path.parent() == Some(dir);
         let state = &mut *state;
@@ -138,10 +123,7 @@ impl Disk for SimDisk {
         if !self.state().locks.insert(path.to_path_buf()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(SimLock {
-            disk: self.clone(),
-            path: path.to_path_buf(),
-        }))
+        Ok(Box::new(SimLock { disk: self.clone(), path: path.to_path_buf() }))
     }
 }
 

@@ -49,17 +49,13 @@ impl Printer {
         let mut text = format!("found {} leases", response.leases.len());
         text.extend(leases.clone().map(|lease| format!("\n{:016x}", lease.id)));
         let leases: Value = leases.map(|lease| json!({"id": lease.id})).collect();
-        self.text_or_json(&text, || {
-            merge_header(&response.header, json!({"leases": leases}))
-        })
+        self.text_or_json(&text, || merge_header(&response.header, json!({"leases": leases})))
     }
 
     pub fn lease_renewed(&mut self, response: &LeaseKeepAliveResponse) -> Result<(), ClientError> {
         let LeaseKeepAliveResponse { id, ttl, .. } = response;
         let text = format!("lease {id:016x} keepalived with TTL({ttl})");
-        self.text_or_json(&text, || {
-            merge_header(&response.header, json!({"ID": id, "TTL": ttl}))
-        })
+        self.text_or_json(&text, || merge_header(&response.header, json!({"ID": id, "TTL": ttl})))
     }
 
     /// Reports that a lease has expired or was revoked. Like etcdctl, prints nothing in JSON mode.

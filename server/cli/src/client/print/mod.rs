@@ -43,13 +43,7 @@ pub fn print_row(
 
 impl Printer {
     pub fn new(format: OutputFormat, hex: bool) -> Self {
-        Self {
-            format,
-            hex,
-            value_only: false,
-            count_only: false,
-            out: io::stdout().lock(),
-        }
+        Self { format, hex, value_only: false, count_only: false, out: io::stdout().lock() }
     }
 
     pub fn put(&mut self, response: &PutResponse) -> Result<(), ClientError> {
@@ -108,9 +102,7 @@ impl Printer {
             "RAFT APPLIED INDEX",
             "ERRORS",
         ];
-        self.rows(&titles, responses.iter().map(row), || {
-            json::status(responses)
-        })
+        self.rows(&titles, responses.iter().map(row), || json::status(responses))
     }
 
     pub fn health(&mut self, healthy: &[(String, Duration)]) -> Result<(), ClientError> {
@@ -162,11 +154,7 @@ impl Printer {
 
     pub fn members(&mut self, response: &MemberListResponse) -> Result<(), ClientError> {
         let row = |member: &Member| {
-            let state = if member.name.is_empty() {
-                "unstarted"
-            } else {
-                "started"
-            };
+            let state = if member.name.is_empty() { "unstarted" } else { "started" };
             let row = vec![
                 format!("{:x}", member.id),
                 state.into(),
@@ -177,14 +165,7 @@ impl Printer {
             ];
             (row, member.is_witness)
         };
-        let titles = [
-            "ID",
-            "STATUS",
-            "NAME",
-            "PEER ADDRS",
-            "CLIENT ADDRS",
-            "IS LEARNER",
-        ];
+        let titles = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
         self.rows(&titles, response.members.iter().map(row), || {
             json::response("MemberListResponse", response)
         })
@@ -212,26 +193,19 @@ impl Printer {
     ) -> Result<(), ClientError> {
         let cluster = header.as_ref().map_or(0, |header| header.cluster_id);
         match self.format {
-            OutputFormat::Simple => Ok(writeln!(
-                self.out,
-                "Member {id:16x} {action} cluster {cluster:16x}"
-            )?),
+            OutputFormat::Simple => {
+                Ok(writeln!(self.out, "Member {id:16x} {action} cluster {cluster:16x}")?)
+            }
             OutputFormat::Json => self.json(&json::response(
                 "MemberListResponse",
-                &MemberListResponse {
-                    header: *header,
-                    members: members.to_vec(),
-                },
+                &MemberListResponse { header: *header, members: members.to_vec() },
             )),
             OutputFormat::Table => no_table(),
         }
     }
 
     pub fn leader_moved(&mut self, from: u64, to: u64) -> Result<(), ClientError> {
-        Ok(writeln!(
-            self.out,
-            "Leadership transferred from {from:x} to {to:x}"
-        )?)
+        Ok(writeln!(self.out, "Leadership transferred from {from:x} to {to:x}")?)
     }
 
     pub fn timing(&mut self, response: &TimingResponse) -> Result<(), ClientError> {
@@ -243,60 +217,37 @@ impl Printer {
             "from this replica's flags; no cluster-wide setting"
         };
         match self.format {
-            OutputFormat::Simple => Ok(writeln!(
-                self.out,
-                "heartbeat {heartbeat:?}, election {election:?} ({scope})"
-            )?),
+            OutputFormat::Simple => {
+                Ok(writeln!(self.out, "heartbeat {heartbeat:?}, election {election:?} ({scope})")?)
+            }
             OutputFormat::Json => self.json(&json::timing(response)),
             OutputFormat::Table => no_table(),
         }
     }
 
     fn simple_member_added(&mut self, name: &str, response: &MemberAddResponse) -> io::Result<()> {
-        let cluster = response
-            .header
-            .as_ref()
-            .map_or(0, |header| header.cluster_id);
+        let cluster = response.header.as_ref().map_or(0, |header| header.cluster_id);
         let added = response.member.clone().unwrap_or_default();
         let role = match (added.is_witness, added.is_learner) {
             (true, _) => " as witness",
             (_, true) => " as learner",
             _ => "",
         };
-        writeln!(
-            self.out,
-            "Member {:16x} added{role} to cluster {cluster:16x}",
-            added.id
-        )?;
+        writeln!(self.out, "Member {:16x} added{role} to cluster {cluster:16x}", added.id)?;
         let name_of = |member: &Member| {
-            if member.id == added.id {
-                name.to_owned()
-            } else {
-                member.name.clone()
-            }
+            if member.id == added.id { name.to_owned() } else { member.name.clone() }
         };
         let urls = |member: &Member| {
-            let entries = member
-                .peer_ur_ls
-                .iter()
-                .map(|url| format!("{}={url}", name_of(member)));
+            let entries = member.peer_ur_ls.iter().map(|url| format!("{}={url}", name_of(member)));
             entries.collect::<Vec<_>>().join(",")
         };
         let initial_cluster: Vec<String> = response.members.iter().map(urls).collect();
         writeln!(self.out, "\nETCD_NAME={name:?}")?;
-        writeln!(
-            self.out,
-            "ETCD_INITIAL_CLUSTER={:?}",
-            initial_cluster.join(",")
-        )?;
+        writeln!(self.out, "ETCD_INITIAL_CLUSTER={:?}", initial_cluster.join(","))?;
         let peer_urls = added.peer_ur_ls.join(",");
         writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={peer_urls:?}")?;
         writeln!(self.out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"")?;
-        if added.is_witness {
-            writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"")
-        } else {
-            Ok(())
-        }
+        if added.is_witness { writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"") } else { Ok(()) }
     }
 
     /// Prints rows as etcdctl does, with an extra column if any member is a witness.
@@ -356,10 +307,7 @@ impl Printer {
 
     fn simple_put(&mut self, response: &PutResponse) -> io::Result<()> {
         writeln!(self.out, "OK")?;
-        response
-            .prev_kv
-            .iter()
-            .try_for_each(|kv| self.key_value(kv))
+        response.prev_kv.iter().try_for_each(|kv| self.key_value(kv))
     }
 
     fn simple_get(&mut self, response: &RangeResponse) -> io::Result<()> {
@@ -378,10 +326,7 @@ impl Printer {
 
     fn simple_del(&mut self, response: &DeleteRangeResponse) -> io::Result<()> {
         writeln!(self.out, "{}", response.deleted)?;
-        response
-            .prev_kvs
-            .iter()
-            .try_for_each(|kv| self.key_value(kv))
+        response.prev_kvs.iter().try_for_each(|kv| self.key_value(kv))
     }
 
     fn key_value(&mut self, kv: &KeyValue) -> io::Result<()> {
@@ -413,10 +358,7 @@ fn no_table() -> Result<(), ClientError> {
 }
 
 fn status_row(endpoint: &str, response: &StatusResponse) -> Vec<String> {
-    let member = response
-        .header
-        .as_ref()
-        .map_or(0, |header| header.member_id);
+    let member = response.header.as_ref().map_or(0, |header| header.member_id);
     vec![
         endpoint.into(),
         format!("{member:x}"),
@@ -453,11 +395,9 @@ fn table(titles: &[&str], rows: &[Vec<String>]) -> String {
         cells.chain([titles[column].len()]).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..titles.len()).map(width).collect();
-    let rule: String = widths
-        .iter()
-        .map(|width| format!("+{}", "-".repeat(width + 2)))
-        .collect::<String>()
-        + "+\n";
+    let rule: String =
+        widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect::<String>()
+            + "+\n";
     let mut text = rule.clone();
     for (title, width) in titles.iter().zip(&widths) {
         text += &format!("| {title:^width$} ");
@@ -479,22 +419,15 @@ mod tests {
 
     #[test]
     fn sizes_use_si_units() {
-        for (bytes, text) in [
-            (0, "0 B"),
-            (999, "999 B"),
-            (74_000, "74 kB"),
-            (1_500_000, "1.5 MB"),
-        ] {
+        for (bytes, text) in [(0, "0 B"), (999, "999 B"), (74_000, "74 kB"), (1_500_000, "1.5 MB")]
+        {
             assert_eq!(size(bytes), text);
         }
     }
 
     #[test]
     fn table_columns_are_aligned() {
-        let rows = [
-            vec!["a".to_owned(), "10".to_owned()],
-            vec!["long".to_owned(), "7".to_owned()],
-        ];
+        let rows = [vec!["a".to_owned(), "10".to_owned()], vec!["long".to_owned(), "7".to_owned()]];
         let expected = "\
             +------+----+\n\
             | NAME | N  |\n\

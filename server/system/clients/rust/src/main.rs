@@ -42,22 +42,14 @@ async fn connect_to_living(endpoints: &[String]) -> Result<Client, Error> {
 
 async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
     let first = client.put("fruit/apple", "red", None).await?;
-    let first = first
-        .header()
-        .expect("response should have a header")
-        .revision();
+    let first = first.header().expect("response should have a header").revision();
     client.put("fruit/banana", "yellow", None).await?;
     client.put("fruit/apple", "green", None).await?;
 
     let now = client.get("fruit/apple", None).await?;
     assert_eq!(now.kvs()[0].value_str()?, "green");
-    assert_eq!(
-        (now.kvs()[0].create_revision(), now.kvs()[0].version()),
-        (first, 2)
-    );
-    let earlier = client
-        .get("fruit/apple", Some(GetOptions::new().with_revision(first)))
-        .await?;
+    assert_eq!((now.kvs()[0].create_revision(), now.kvs()[0].version()), (first, 2));
+    let earlier = client.get("fruit/apple", Some(GetOptions::new().with_revision(first))).await?;
     assert_eq!(earlier.kvs()[0].value_str()?, "red");
 
     let options = GetOptions::new()
@@ -65,10 +57,7 @@ async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
         .with_sort(SortTarget::Key, SortOrder::Descend)
         .with_limit(1);
     let last = client.get("fruit/", Some(options)).await?;
-    assert_eq!(
-        (last.kvs()[0].key_str()?, last.more(), last.count()),
-        ("fruit/banana", true, 2)
-    );
+    assert_eq!((last.kvs()[0].key_str()?, last.more(), last.count()), ("fruit/banana", true, 2));
 
     let is_green = Compare::value("fruit/apple", CompareOp::Equal, "green");
     let txn = Txn::new()
@@ -78,9 +67,7 @@ async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
     assert!(client.txn(txn.clone()).await?.succeeded());
     assert!(!client.txn(txn).await?.succeeded());
 
-    let deleted = client
-        .delete("fruit/", Some(DeleteOptions::new().with_prefix()))
-        .await?;
+    let deleted = client.delete("fruit/", Some(DeleteOptions::new().with_prefix())).await?;
     assert_eq!(deleted.deleted(), 2);
     println!("ok keys and transactions");
     Ok(())
@@ -93,26 +80,15 @@ async fn watch_through_killed_leader(
     endpoints: &[String],
 ) -> Result<(), Error> {
     let before = client.delete("rust/counter", None).await?;
-    let before = before
-        .header()
-        .expect("response should have a header")
-        .clone();
+    let before = before.header().expect("response should have a header").clone();
     let (versions, mut seen) = tokio::sync::mpsc::unbounded_channel();
-    let watching = tokio::spawn(send_versions(
-        client.clone(),
-        before.revision() + 1,
-        versions,
-    ));
+    let watching = tokio::spawn(send_versions(client.clone(), before.revision() + 1, versions));
     println!("waiting for another leader");
     let mut further = 0;
     while further < 20 {
         // A failed put may still have been applied, in which case it also produces an event.
         if let Ok(put) = client.put("rust/counter", further.to_string(), None).await
-            && put
-                .header()
-                .expect("response should have a header")
-                .raft_term()
-                > before.raft_term()
+            && put.header().expect("response should have a header").raft_term() > before.raft_term()
         {
             further += 1;
         }
@@ -146,9 +122,7 @@ async fn send_versions(
         };
         while let Ok(Some(response)) = stream.message().await {
             for counter in response.events().iter().filter_map(|event| event.kv()) {
-                versions
-                    .send(counter.version())
-                    .expect("receiver should be alive");
+                versions.send(counter.version()).expect("receiver should be alive");
                 revision = counter.mod_revision() + 1;
             }
         }
@@ -165,16 +139,13 @@ async fn one_holds_the_lock(mut client: Client) -> Result<(), Error> {
         all.spawn(async move {
             let lease = client.lease_grant(30, None).await?.id();
             for _ in 0..3 {
-                let lock = client
-                    .lock("rust/lock", Some(LockOptions::new().with_lease(lease)))
-                    .await?;
+                let lock =
+                    client.lock("rust/lock", Some(LockOptions::new().with_lease(lease))).await?;
                 let total: u32 = client.get("rust/total", None).await?.kvs()[0]
                     .value_str()?
                     .parse()
                     .expect("total should be a number");
-                client
-                    .put("rust/total", (total + 1).to_string(), None)
-                    .await?;
+                client.put("rust/total", (total + 1).to_string(), None).await?;
                 client.unlock(lock.key()).await?;
             }
             Ok::<(), Error>(())
@@ -183,10 +154,7 @@ async fn one_holds_the_lock(mut client: Client) -> Result<(), Error> {
     for done in all.join_all().await {
         done?;
     }
-    assert_eq!(
-        client.get("rust/total", None).await?.kvs()[0].value_str()?,
-        "9"
-    );
+    assert_eq!(client.get("rust/total", None).await?.kvs()[0].value_str()?, "9");
     println!("ok the lock is exclusive");
     Ok(())
 }
@@ -200,29 +168,12 @@ async fn next_candidate_leads(mut client: Client) -> Result<(), Error> {
     let second =
         tokio::spawn(async move { other.campaign("rust/election", "second", next_lease).await });
     let leader = client.leader("rust/election").await?;
-    assert_eq!(
-        leader
-            .kv()
-            .expect("election should have a leader")
-            .value_str()?,
-        "first"
-    );
-    let first = first
-        .leader()
-        .expect("campaign should return a leader key")
-        .clone();
-    client
-        .resign(Some(ResignOptions::new().with_leader(first)))
-        .await?;
+    assert_eq!(leader.kv().expect("election should have a leader").value_str()?, "first");
+    let first = first.leader().expect("campaign should return a leader key").clone();
+    client.resign(Some(ResignOptions::new().with_leader(first))).await?;
     second.await.expect("task should not panic")?;
     let leader = client.leader("rust/election").await?;
-    assert_eq!(
-        leader
-            .kv()
-            .expect("election should have a leader")
-            .value_str()?,
-        "second"
-    );
+    assert_eq!(leader.kv().expect("election should have a leader").value_str()?, "second");
     client.lease_revoke(next_lease).await?;
     println!("ok the next candidate is elected");
     Ok(())
@@ -230,22 +181,12 @@ async fn next_candidate_leads(mut client: Client) -> Result<(), Error> {
 
 async fn lease_keeps_key(mut client: Client) -> Result<(), Error> {
     let lease = client.lease_grant(4, None).await?;
-    client
-        .put(
-            "rust/session",
-            "here",
-            Some(PutOptions::new().with_lease(lease.id())),
-        )
-        .await?;
+    client.put("rust/session", "here", Some(PutOptions::new().with_lease(lease.id()))).await?;
     let (mut keeper, mut responses) = client.lease_keep_alive(lease.id()).await?;
     for _ in 0..8 {
         keeper.keep_alive().await?;
         assert_eq!(
-            responses
-                .message()
-                .await?
-                .expect("keep-alive should get a response")
-                .ttl(),
+            responses.message().await?.expect("keep-alive should get a response").ttl(),
             lease.ttl()
         );
         sleep(Duration::from_secs(1)).await;
