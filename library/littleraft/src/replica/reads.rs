@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Replica;
-use crate::apply::{ApplyWork, StateRead};
 use crate::error::ReadError;
-use crate::pending::{Pending, Responder};
-use crate::requests::Request;
+use crate::raft_loop::requests::Request;
+use crate::runtime::pending::{Pending, Responder};
 use crate::state_machine::raw::RawStateMachine;
+use crate::workers::apply::{ApplyWork, StateRead};
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
 /// query would delay the heartbeats.

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use littleraft_core::LogId;
 
-use crate::time::from_unix_nanos;
+use crate::runtime::time::from_unix_nanos;
 
 /// Describes the log entry that is being applied. It is identical on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 
 use super::event::Repair;
 use crate::error::{JoinError, Rejected, StopReason};
-use crate::replicated::digests::DigestMismatch;
+use crate::state_machine::replicated::digests::DigestMismatch;
 
 /// A snapshot of a replica's status, returned by `Replica::status`. Errors are serialized as text.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -6,9 +6,9 @@ use littleraft_core::{Entry, Membership, Restored, SnapshotMeta};
 
 use super::Storage;
 use crate::error::{StartError, StorageError};
-use crate::replicated::stream;
-use crate::session::table::{Sessions, library_state};
 use crate::state_machine::raw::{Kind, RawStateMachine};
+use crate::state_machine::replicated::snapshot_format;
+use crate::state_machine::session::table::{Sessions, library_state};
 
 /// Restores `machine` to the newest stored state, and aligns the log with that state. Returns its
 /// position and its sessions.
@@ -190,7 +190,7 @@ fn restore_newest<M: RawStateMachine>(
         return Ok(None);
     };
     let stream = storage.files.open(base.position)?;
-    let sessions = match stream::restore(machine, stream) {
+    let sessions = match snapshot_format::restore(machine, stream) {
         // The snapshot refers to staged data that no longer exists.
         Err(error)
             if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() =>

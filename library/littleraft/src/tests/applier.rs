@@ -10,15 +10,15 @@ use littleraft_core::{Apply, Entry, HardState, LogId, SnapshotMeta, Write};
 
 use super::fixture::{Store, WorkerEnv, command, initial_snapshot_meta, outcome, snapshot_at};
 use crate::Pending;
-use crate::apply::waiter::Waiter;
-use crate::apply::{ApplyWork, StateRead};
-use crate::channel::Sender;
 use crate::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
-use crate::pending::Responder;
 use crate::raw::Stager;
+use crate::runtime::channel::Sender;
+use crate::runtime::pending::Responder;
 use crate::status::shared::SharedStatus;
 use crate::storage::reconcile::reconcile;
 use crate::workers::Report;
+use crate::workers::apply::waiter::Waiter;
+use crate::workers::apply::{ApplyWork, StateRead};
 
 type Queue = Sender<ApplyWork<Store>>;
 

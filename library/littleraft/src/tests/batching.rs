@@ -5,8 +5,8 @@ use std::io;
 use littleraft_core::message::Body;
 
 use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, TICK, id};
-use crate::host::TaskKind;
-use crate::proposal::ProposeOptions;
+use crate::replica::options::ProposeOptions;
+use crate::runtime::host::TaskKind;
 
 /// Returns a cluster whose leader has just appended a command, but cannot sync it.
 fn start_collecting() -> (Cluster, usize, usize) {

@@ -11,8 +11,8 @@ use littleraft_core::{
 
 use super::fixture::{Journal, Node, SECOND, Settings, Tasks, TestDisk};
 use crate::Replica;
-use crate::host::TaskKind;
-use crate::identity::token_hash;
+use crate::config::addresses::token_hash;
+use crate::runtime::host::TaskKind;
 
 const CLUSTER: u64 = 9;
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 use super::fixture::{
     Cluster, Journal, Node, REQUEST_TIMEOUT, SECOND, Settings, TICK, Tasks, TestDisk, id, outcome,
 };
-use crate::error::Rejected;
-use crate::error::{ProposeError, Unavailable, UnknownCause};
-use crate::host::TaskKind;
-use crate::proposal::Committed;
-use crate::proposal::ProposeOptions;
+use crate::error::{ProposeError, Rejected, Unavailable, UnknownCause};
+use crate::replica::options::ProposeOptions;
+use crate::request::Committed;
+use crate::runtime::host::TaskKind;
 use crate::{Builder, Pending, Replica};
 
 /// Returns a replica whose only peer never replies.

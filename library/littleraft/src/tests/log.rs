@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use littleraft_core::message::AppendOutcome;
-use littleraft_core::message::Body;
+use littleraft_core::message::{AppendOutcome, Body};
 use littleraft_core::{Index, LogId, RpcId};
 
 use super::fixture::{Node, SECOND, Store, command, empty_append, heartbeat};
-use crate::host::TaskKind;
+use crate::runtime::host::TaskKind;
 use crate::status::Event;
 
 const RETRY: Duration = Duration::from_millis(200);

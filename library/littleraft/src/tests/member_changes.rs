@@ -12,8 +12,8 @@ use super::fixture::{
 };
 use crate::Pending;
 use crate::error::{MembersError, StopReason, Unavailable};
-use crate::host::TaskKind;
 use crate::membership::MemberChange;
+use crate::runtime::host::TaskKind;
 
 /// The first node that is not an initial member of a cluster of three.
 const NEW: usize = 3;

@@ -14,10 +14,10 @@ use littleraft_core::{
 use super::fixture::{Node, REQUEST_TIMEOUT, Store, TICK, heartbeat, outcome, snapshot_at};
 use crate::Pending;
 use crate::error::{ProposeError, Unavailable, UnknownCause};
-use crate::host::TaskKind;
 use crate::raw::Snapshot;
-use crate::replicated::stream::FullSnapshot;
-use crate::session::table::Sessions;
+use crate::runtime::host::TaskKind;
+use crate::state_machine::replicated::snapshot_format::FullSnapshot;
+use crate::state_machine::session::table::Sessions;
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 

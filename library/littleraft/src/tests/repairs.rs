@@ -7,7 +7,7 @@ use littleraft_core::Change;
 
 use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, TestDisk, id, outcome};
 use crate::error::{StartError, Unavailable};
-use crate::host::TaskKind;
+use crate::runtime::host::TaskKind;
 use crate::storage::stop_marker::StopMarker;
 
 #[test]

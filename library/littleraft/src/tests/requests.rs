@@ -7,7 +7,7 @@ use littleraft_core::message::Body;
 use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, empty_append, outcome};
 use crate::Pending;
 use crate::error::{ProposeError, TransferError, Unavailable, UnknownCause};
-use crate::proposal::ProposeOptions;
+use crate::replica::options::ProposeOptions;
 
 fn with_timeout(time: Duration) -> ProposeOptions {
     ProposeOptions::new().timeout(time)

@@ -1,7 +1,7 @@
 //! The entries that a replica retains after a snapshot.
 
 use super::fixture::{Cluster, TICK};
-use crate::host::TaskKind;
+use crate::runtime::host::TaskKind;
 
 fn base(cluster: &Cluster, node: usize) -> u64 {
     cluster.nodes[node].tasks.host.observed().base

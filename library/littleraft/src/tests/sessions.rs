@@ -3,8 +3,8 @@
 use super::fixture::{Cluster, TICK};
 use crate::Pending;
 use crate::error::{ProposeError, Unavailable};
-use crate::proposal::ProposeOptions;
-use crate::session::{RequestId, Session};
+use crate::replica::options::ProposeOptions;
+use crate::state_machine::session::{RequestId, Session};
 
 fn register(cluster: &mut Cluster, node: usize) -> Session {
     let pending = cluster.nodes[node].replica.register_session();

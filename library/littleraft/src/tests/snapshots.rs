@@ -4,7 +4,7 @@ use littleraft_core::Change;
 use littleraft_core::message::MessageClass;
 
 use super::fixture::{Cluster, SECOND, Store, TICK, id, voter};
-use crate::host::TaskKind;
+use crate::runtime::host::TaskKind;
 use crate::status::Event;
 
 fn snapshots_taken(cluster: &Cluster, node: usize) -> usize {

@@ -6,8 +6,8 @@ use littleraft_core::message::{AppendEntries, Body};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{Cluster, Node, SECOND, TICK, empty_append, heartbeat};
-use crate::host::Host;
-use crate::time::nanos;
+use crate::runtime::host::Host;
+use crate::runtime::time::nanos;
 use crate::{Context, StateMachine};
 
 /// A state machine with one-shot alarms. A command is the delay of an alarm, in ticks.

@@ -17,7 +17,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("library/littleraft/src/error/mod.rs", &["StorageError", "StopReason"]),
     ("library/littleraft/src/error/join.rs", &["JoinError"]),
     ("library/littleraft/src/error/start.rs", &["StartError"]),
-    ("library/littleraft/src/repair/mod.rs", &["RepairError"]),
+    ("library/littleraft/src/storage/repairer/mod.rs", &["RepairError"]),
     ("library/wal/src/error.rs", &["Corruption", "Error"]),
 ];
 

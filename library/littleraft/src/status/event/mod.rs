@@ -129,7 +129,7 @@ impl Observer {
         self.log(event);
         for listener in self.listeners.iter() {
             // The panic has been logged, and there is no request to fail.
-            drop(crate::callback::contain_panic("observer", || listener(event)));
+            drop(crate::runtime::panics::contain_panic("observer", || listener(event)));
         }
     }
 

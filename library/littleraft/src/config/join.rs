@@ -1,0 +1,122 @@
+//! The settings with which a replica finds its cluster.
+
+use littleraft_core::{Member, MemberId, Membership, ReplicaId};
+
+use crate::config::addresses::{address_hash, is_same_address, settings_hash, token_hash};
+use crate::error::StartError;
+
+/// The settings with which a replica finds its cluster.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    /// The replica's id.
+    pub id: ReplicaId,
+    /// Its peer address.
+    pub address: String,
+    /// The cluster token.
+    pub token: String,
+    /// What the replica may do if no cluster lists it.
+    pub mode: Mode,
+    /// The configured members.
+    pub members: Vec<Member>,
+    /// Further addresses of members.
+    pub join_at: Vec<String>,
+    /// The only cluster that the replica may join.
+    pub cluster: Option<u64>,
+    /// Whether the founder's existing state becomes the initial state of the cluster.
+    pub imports: bool,
+    /// The size limit of an initial state that is not imported, in bytes.
+    pub max_initial_state_bytes: usize,
+}
+
+/// What a replica may do if no cluster lists it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Bootstrap a cluster with the configured members.
+    Bootstrap,
+    /// Add itself to the cluster at the configured addresses.
+    Join,
+    /// Wait to be given the initial members, or to be added.
+    Idle,
+}
+
+impl Settings {
+    /// Returns the hash of the token, unless the replica joins without one.
+    pub(crate) fn token_hash(&self) -> Option<u64> {
+        let is_omitted = self.mode == Mode::Join && self.token.is_empty();
+        (!is_omitted).then(|| token_hash(&self.token))
+    }
+
+    /// Returns the configured addresses of other hosts.
+    fn peers(&self) -> impl Iterator<Item = &String> {
+        let others = self.members.iter().filter(|member| member.id != self.id);
+        let addresses = others.map(|member| &member.address).chain(&self.join_at);
+        addresses.filter(|address| !is_same_address(address, &self.address))
+    }
+
+    /// Returns whether a cluster was bootstrapped with these settings, or lists another host that
+    /// they name. A replica that waits to be found, without naming any host, accepts any cluster.
+    pub(crate) fn is_related(&self, initial_settings: u64, address_hashes: &[u64]) -> bool {
+        let is_listed = |peer: &String| address_hashes.contains(&address_hash(peer));
+        self.peers().any(is_listed)
+            || match self.mode {
+                Mode::Bootstrap => {
+                    initial_settings == settings_hash(token_hash(&self.token), &self.members)
+                }
+                Mode::Join | Mode::Idle => self.join_at.is_empty() && self.peers().next().is_none(),
+            }
+    }
+
+    /// Checks that the replica may use data of the cluster `stored`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if another cluster is configured.
+    pub(crate) fn check_cluster(&self, stored: u64) -> Result<(), StartError> {
+        match self.cluster {
+            Some(configured) if configured != stored => Err(StartError::Config(format!(
+                "the data directory belongs to cluster {stored:016x}, but `cluster_id` is \
+                 {configured:016x}; check the directory, or update `cluster_id` after `recover` or \
+                 a restore"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Compares the settings with the membership in the data directory `id`, and returns a warning
+    /// for each one that has no effect.
+    ///
+    /// # Errors
+    ///
+    /// Fails if both the token and the address differ, as on a copy in another deployment.
+    pub(crate) fn check_membership(
+        &self,
+        id: MemberId,
+        stored: &Membership,
+    ) -> Result<Vec<&'static str>, StartError> {
+        let mut warnings = Vec::new();
+        if self.token_hash().is_some_and(|hash| hash != stored.token_hash) {
+            let own = stored.member(self.id).filter(|_| stored.contains(id));
+            if let Some(own) = own.filter(|own| !is_same_address(&own.address, &self.address)) {
+                return Err(StartError::Config(format!(
+                    "the data directory belongs to the member at {} of a cluster with another \
+                     token; if this is that member, configure its token; to copy a cluster, \
+                     restore a backup instead",
+                    own.address
+                )));
+            }
+            warnings.push(
+                "the configured cluster token differs from the cluster's, so this member would not \
+                 rejoin after a disk loss; configure the token with which the cluster was \
+                 bootstrapped or restored",
+            );
+        }
+        if stored.members.len() == 1 && stored.contains(id) && self.peers().next().is_some() {
+            warnings.push(
+                "the settings name other members, but the data directory has a cluster of one, so \
+                 this replica runs alone; after a restore or a recovery, add the other members; if \
+                 that cluster was only a trial, move the directory aside",
+            );
+        }
+        Ok(warnings)
+    }
+}

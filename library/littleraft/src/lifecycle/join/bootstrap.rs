@@ -1,0 +1,268 @@
+//! How the initial members create a cluster.
+//!
+//! The *founder* is the initial member with the lowest id that is not a witness. It creates the
+//! cluster once **all** initial members have replied to this process that they have no cluster and
+//! the same settings. A majority would not do, because two wiped members out of three could then
+//! bootstrap again while the third has all the data.
+//!
+//! The first membership lists the directories that replied. The others are accepted with their next
+//! request, like any replica that a committed membership lists.
+//!
+//! A cluster that has grown may outlive its initial members, so its pings block a bootstrap too.
+
+use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
+use littleraft_core::message::Ping;
+use littleraft_core::{Member, Membership, ReplicaId};
+
+use super::joiner::{Data, Joiner, PEERS_MAX};
+use crate::config::addresses::{is_local, is_same_address, is_valid_address, settings_hash};
+use crate::config::join::{Mode, Settings};
+use crate::error::JoinError;
+
+const PING_INTERVAL: u64 = crate::runtime::time::PING_INTERVAL.as_nanos() as u64;
+/// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
+const SOLE_MEMBER_DELAY: u64 = 2 * PING_INTERVAL;
+const PING_LIFETIME: u64 = 5 * PING_INTERVAL;
+
+/// The cluster that a replica would bootstrap.
+pub(super) struct Bootstrap {
+    /// The initial members, which a joining or idle replica does not have.
+    pub(super) members: Vec<Member>,
+    pub(super) token_hash: Option<u64>,
+    /// Whether the members came from a peer. They are not passed on, so that they can be corrected.
+    is_adopted: bool,
+    /// The time and the source of the latest ping from a cluster with the same settings.
+    existing: Option<(u64, String)>,
+    /// The time of the first attempt at a bootstrap.
+    started_at: Option<u64>,
+}
+
+impl Bootstrap {
+    pub(super) fn new(settings: &Settings, data: &Data) -> Self {
+        let (members, token_hash) = match data {
+            Data::Restored(first) => (first.members.clone(), Some(first.token_hash)),
+            Data::Corrupt(_) => (Vec::new(), settings.token_hash()),
+            _ if settings.mode == Mode::Bootstrap && settings.cluster.is_none() => {
+                (settings.members.clone(), settings.token_hash())
+            }
+            _ => (Vec::new(), settings.token_hash()),
+        };
+        Self { members, token_hash, is_adopted: false, existing: None, started_at: None }
+    }
+
+    pub(super) fn given_members(&self) -> &[Member] {
+        if self.is_adopted { &[] } else { &self.members }
+    }
+
+    pub(super) fn handle_ping(&mut self, now: u64, ping: &Ping) {
+        if ping.settings_hash == self.settings_hash() {
+            self.existing = Some((now, ping.source.clone()));
+        }
+    }
+
+    /// Checks that no cluster with the same settings is running, as far as pings show.
+    fn check_pings(&mut self, now: u64) -> Result<(), JoinError> {
+        let waited = now - *self.started_at.get_or_insert(now);
+        match (&self.existing, &self.members[..]) {
+            (Some((at, source)), _) if now < at + PING_LIFETIME => {
+                Err(JoinError::ExistingCluster(source.clone()))
+            }
+            (_, [sole]) if waited < SOLE_MEMBER_DELAY && !is_local(&sole.address) => {
+                Err(JoinError::SoleMember)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn settings_hash(&self) -> u64 {
+        settings_hash(self.token_hash.unwrap_or(0), &self.members)
+    }
+
+    fn founder(&self) -> Option<ReplicaId> {
+        self.members.iter().filter(|member| !member.witness).map(|member| member.id).min()
+    }
+}
+
+impl Joiner {
+    /// Gives an idle replica its initial members.
+    pub(crate) fn initialize(&mut self, members: Vec<Member>) {
+        if self.is_idle() {
+            self.bootstrap.members = members;
+            self.bootstrap.is_adopted = false;
+        }
+    }
+
+    /// Returns whether this replica's state may become the initial state of a cluster.
+    pub(crate) fn may_import(&self) -> bool {
+        let is_undecided = self.is_idle() && self.bootstrap.members.is_empty();
+        self.settings.imports && (is_undecided || self.is_founder())
+    }
+
+    /// Returns whether any other replica could admit this one.
+    pub(crate) fn may_have_peers(&self) -> bool {
+        self.settings.mode != Mode::Bootstrap
+            || self.bootstrap.members.len() > 1
+            || !self.former.members.is_empty()
+    }
+
+    /// Answers the request of another replica that has not entered a cluster.
+    pub(super) fn answer(&mut self, now: u64, request: &JoinRequest) -> JoinOutcome {
+        if let Data::Corrupt(_) = self.data {
+            return JoinOutcome::Rejected(JoinRejection::Repairing);
+        }
+        if !self.adopt(request) {
+            return JoinOutcome::Rejected(JoinRejection::OtherSettings);
+        }
+        // A replica that a new cluster would deprive of its state must not count as empty.
+        let has_state = matches!(self.data, Data::StateOnly(_) | Data::Unreplicated);
+        if has_state && !(self.settings.imports && self.is_founder()) {
+            return JoinOutcome::Rejected(JoinRejection::NotReady);
+        }
+        let is_ready = !self.bootstrap.members.is_empty() && self.check_ready(now).is_ok();
+        JoinOutcome::NoCluster {
+            settings_hash: is_ready.then(|| self.bootstrap.settings_hash()),
+            initial_state: self.initial_state(),
+        }
+    }
+
+    /// Makes an idle replica adopt initial members that include it. Returns `false` if they name
+    /// its id, but don't match its settings.
+    fn adopt(&mut self, request: &JoinRequest) -> bool {
+        let members = &request.initial_members;
+        if !self.is_idle() || !self.bootstrap.given_members().is_empty() {
+            return true;
+        }
+        let Some(own) = members.iter().find(|member| member.id == self.id.replica) else {
+            return true;
+        };
+        let is_acceptable = request.token_hash == self.bootstrap.token_hash
+            && own.witness == self.is_witness
+            && is_same_address(&own.address, &self.settings.address)
+            && members.len() <= PEERS_MAX
+            && members.iter().all(|member| is_valid_address(&member.address));
+        if is_acceptable {
+            self.bootstrap.members = members.clone();
+            self.bootstrap.is_adopted = true;
+        }
+        is_acceptable
+    }
+
+    /// Returns the first membership if this replica may create the cluster now, and the reason why
+    /// it must wait otherwise. Returns `None` if it has no initial members.
+    pub(super) fn try_bootstrap(&mut self, now: u64) -> Option<Result<Membership, JoinError>> {
+        let founder = self.bootstrap.founder()?;
+        let first = self.first_membership().map_err(|error| match error {
+            // Prefer this replica's own reason, because the peer may be blocked by the same one.
+            JoinError::Rejected { reason: JoinRejection::NotReady, .. } => {
+                self.check_ready(now).err().unwrap_or(error)
+            }
+            JoinError::MissingMembers(_) => self.bootstrap.check_pings(now).err().unwrap_or(error),
+            _ => error,
+        });
+        Some(first.and_then(|first| {
+            self.check_ready(now)?;
+            if founder != self.id.replica {
+                return Err(JoinError::MissingMembers(vec![founder]));
+            }
+            Ok(first)
+        }))
+    }
+
+    /// Returns the initial members with their directories, if all agree. The cluster id is zero
+    /// unless a restore has supplied it.
+    fn first_membership(&self) -> Result<Membership, JoinError> {
+        let mut members = Vec::new();
+        let mut missing = Vec::new();
+        for member in &self.bootstrap.members {
+            let directory_id = self.directory_of(member.id)?;
+            if directory_id.is_none() {
+                missing.push(member.id);
+            }
+            members.push(Member {
+                directory_id,
+                witness: member.witness,
+                ..Member::voter(member.id, &member.address)
+            });
+        }
+        let is_restored = matches!(self.data, Data::Restored(_));
+        if !missing.is_empty() {
+            return Err(if is_restored {
+                JoinError::IncompleteRestore(missing)
+            } else {
+                JoinError::MissingMembers(missing)
+            });
+        }
+        Ok(Membership {
+            cluster: if is_restored { self.cluster() } else { 0 },
+            token_hash: self.bootstrap.token_hash.unwrap_or(0),
+            settings_hash: self.initial_state().unwrap_or(self.bootstrap.settings_hash()),
+            ..Membership::initial(members)
+        })
+    }
+
+    /// Returns the directory id of an initial member, or `None` if it has not replied.
+    fn directory_of(&self, id: ReplicaId) -> Result<Option<u64>, JoinError> {
+        if id == self.id.replica {
+            return Ok(Some(self.id.directory_id));
+        }
+        let Some(reply) = self.replies.get(&id) else {
+            return Ok(None);
+        };
+        // The founder supplies the initial state, so each other member must expect either the same
+        // state or none.
+        let is_compatible = |state: Option<u64>| {
+            !self.is_founder() || state.is_none() || state == self.initial_state()
+        };
+        let reason = match reply.outcome {
+            JoinOutcome::NoCluster { settings_hash: Some(hash), initial_state } => {
+                if hash == self.bootstrap.settings_hash() && is_compatible(initial_state) {
+                    return Ok(Some(reply.directory_id));
+                }
+                JoinRejection::OtherSettings
+            }
+            JoinOutcome::Rejected(ref reason) => reason.clone(),
+            _ => JoinRejection::NotReady,
+        };
+        Err(JoinError::Rejected { by: id, reason })
+    }
+
+    /// Checks that a new cluster would not hide any existing data.
+    fn check_ready(&mut self, now: u64) -> Result<(), JoinError> {
+        match self.data {
+            // A restore is the operator's decision to abandon the existing cluster.
+            Data::Restored(_) => return Ok(()),
+            Data::StateOnly(_) if !self.may_import() => return Err(JoinError::StateWithoutLog),
+            Data::Unreplicated if !self.may_import() => return Err(JoinError::ExistingState),
+            _ => {}
+        }
+        let may_have_data = |id: &ReplicaId| {
+            let outcome = self.replies.get(id).map(|reply| &reply.outcome);
+            let is_empty = matches!(outcome, Some(JoinOutcome::NoCluster { .. }));
+            *id != self.id.replica && !(is_empty && self.former.is_followed)
+        };
+        let former: Vec<_> =
+            self.former.members.iter().map(|member| member.id).filter(may_have_data).collect();
+        if !former.is_empty() {
+            return Err(JoinError::FormerMembers(former, self.former.file.clone()));
+        }
+        self.bootstrap.check_pings(now)
+    }
+
+    /// Identifies the backup or the import that this replica expects the cluster to start with.
+    fn initial_state(&self) -> Option<u64> {
+        match &self.data {
+            Data::Restored(first) => Some(first.settings_hash),
+            _ => self.settings.imports.then(|| self.bootstrap.settings_hash()),
+        }
+    }
+
+    pub(super) fn is_founder(&self) -> bool {
+        self.bootstrap.founder() == Some(self.id.replica)
+    }
+
+    fn is_idle(&self) -> bool {
+        self.settings.mode == Mode::Idle
+            && self.settings.cluster.is_none()
+            && !matches!(self.data, Data::Restored(_) | Data::Corrupt(_))
+    }
+}

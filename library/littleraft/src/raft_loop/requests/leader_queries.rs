@@ -1,0 +1,88 @@
+//! Leader queries: those that local callers have sent, and those that this leader must answer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use littleraft_core::{Input, LeaderQuery};
+
+use crate::error::ReadError;
+use crate::raft_loop::shared_core::Core;
+use crate::runtime::channel::{Limit, Sender};
+use crate::runtime::panics::contain_panic;
+use crate::runtime::pending::Responder;
+use crate::runtime::time::after;
+use crate::state_machine::raw::RawStateMachine;
+use crate::workers::Report;
+use crate::workers::apply::StateRead;
+
+pub(crate) struct LeaderQueries {
+    /// The unanswered queries of local callers, by number.
+    sent: BTreeMap<u64, (Bytes, Responder<Bytes, ReadError>)>,
+    /// When they are resent. A query or its response can be lost even if the leader does not fail.
+    repeat_at: u64,
+    /// Limits the queries that wait for this replica's state machine.
+    received: Arc<Limit>,
+}
+
+impl LeaderQueries {
+    pub(crate) fn new() -> Self {
+        Self { sent: BTreeMap::new(), repeat_at: 0, received: Limit::standard() }
+    }
+
+    pub(crate) fn send(
+        &mut self,
+        core: &mut Core,
+        query: Bytes,
+        responder: Responder<Bytes, ReadError>,
+    ) {
+        if self.sent.is_empty() {
+            self.repeat_at = after(core.now, core.raft.election_timeout());
+        }
+        let number = core.numbers.take();
+        core.step(Input::Query(number, query.clone()));
+        self.sent.insert(number, (query, responder));
+    }
+
+    /// Resends all pending queries.
+    pub(crate) fn repeat(&mut self, core: &mut Core) {
+        self.repeat_at = after(core.now, core.raft.election_timeout());
+        for (number, (query, _)) in &self.sent {
+            core.step(Input::Query(*number, query.clone()));
+        }
+    }
+
+    /// Returns when [`repeat`](Self::repeat) is due.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        (!self.sent.is_empty()).then_some(self.repeat_at)
+    }
+
+    pub(crate) fn handle_answer(&mut self, number: u64, answer: Option<Bytes>) {
+        if let Some((_, responder)) = self.sent.remove(&number) {
+            responder.send(answer.ok_or(ReadError::Panicked));
+        }
+    }
+
+    pub(crate) fn forget_expired(&mut self) {
+        self.sent.retain(|_, (_, responder)| !responder.ticket().is_over());
+    }
+
+    /// Returns the read that answers a query. At the limit, its sender has to repeat the query.
+    pub(crate) fn accept<M: RawStateMachine>(
+        &self,
+        query: LeaderQuery,
+        reports: Sender<Report>,
+    ) -> Option<StateRead<M>> {
+        let permit = self.received.acquire(query.query.len())?;
+        Some(StateRead {
+            index: query.index,
+            ticket: None,
+            run: Box::new(move |machine: &M, _| {
+                let answer = contain_panic("handle_query", || machine.handle_query(&query));
+                reports.send(Report::Raft(Input::QueryResponse(query, answer.ok())));
+                drop(permit);
+                None
+            }),
+        })
+    }
+}

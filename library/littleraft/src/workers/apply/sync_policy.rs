@@ -1,0 +1,141 @@
+//! Follows the durable index of a durable state machine, and syncs it if that index lags too far.
+
+use std::mem;
+
+use crate::config::{Config, Retention};
+use crate::error::StopReason;
+use crate::state_machine::raw::RawStateMachine;
+use crate::state_machine::replicated::Replicated;
+use crate::storage::Storage;
+use crate::storage::snapshot_files::SnapshotFiles;
+use crate::workers::{Report, Workers};
+
+/// The applied entries or bytes after which the durable index is read, unless the log retains less.
+const POLL_ENTRIES: u64 = 1_000;
+const POLL_BYTES: u64 = 4 << 20;
+/// The lag of the durable index from which the status reports that a state machine does not sync.
+const UNSYNCED_ENTRIES_MAX: u64 = 100_000;
+const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
+const NOT_SYNCED: &str = "the state machine does not become durable, so the log keeps growing; \
+    implement `DurableStateMachine::sync`";
+
+pub(super) struct SyncPolicy {
+    retention: Retention,
+    /// The entries and bytes that were applied since the durable index was last read.
+    new_entries: u64,
+    new_bytes: u64,
+    /// The last known durable index, and the bytes that were applied since it advanced.
+    durable: u64,
+    unsynced_bytes: u64,
+    has_warned: bool,
+    /// The index of a received snapshot, which is removed once that index is durable.
+    received: Option<u64>,
+    files: SnapshotFiles,
+    workers: Workers,
+}
+
+impl SyncPolicy {
+    pub(super) fn new<M: RawStateMachine>(
+        state: &Replicated<M>,
+        storage: &Storage,
+        config: &Config,
+        workers: Workers,
+    ) -> Self {
+        let mut policy = Self {
+            retention: config.retention(),
+            new_entries: 0,
+            new_bytes: 0,
+            durable: 0,
+            unsynced_bytes: 0,
+            has_warned: false,
+            received: storage.snapshot.as_ref().map(|base| base.position.index),
+            files: storage.files.clone(),
+            workers,
+        };
+        policy.remove_staged(state);
+        policy
+    }
+
+    pub(super) fn record_install(&mut self, index: u64) {
+        self.new_entries = 0;
+        self.new_bytes = 0;
+        self.durable = index;
+        self.received = Some(index);
+    }
+
+    pub(super) fn record_applied<M: RawStateMachine>(
+        &mut self,
+        state: &mut Replicated<M>,
+        entries: u64,
+        bytes: usize,
+        free_bytes: Option<u64>,
+    ) -> Result<(), StopReason> {
+        let Retention { tail_entries, tail_bytes, .. } = self.retention;
+        self.remove_staged(state);
+        self.new_entries += entries;
+        self.new_bytes += bytes as u64;
+        if self.new_entries < POLL_ENTRIES.min(tail_entries)
+            && self.new_bytes < POLL_BYTES.min(tail_bytes)
+        {
+            return Ok(());
+        }
+        self.unsynced_bytes += self.new_bytes;
+        self.new_entries = 0;
+        self.new_bytes = 0;
+        if self.read_lag(state) >= tail_entries.min(UNSYNCED_ENTRIES_MAX)
+            || self.unsynced_bytes >= tail_bytes.min(UNSYNCED_BYTES_MAX)
+            || self.unsynced_bytes > free_bytes.unwrap_or(u64::MAX) / 2
+        {
+            self.sync(state)?;
+        }
+        self.remove_received(self.durable);
+        self.workers.report(Report::StateDurable(self.durable));
+        Ok(())
+    }
+
+    /// Reads the durable index, and returns the number of applied entries after it.
+    fn read_lag<M: RawStateMachine>(&mut self, state: &Replicated<M>) -> u64 {
+        let previous = self.durable;
+        self.durable = state.durable_index();
+        if self.durable > previous {
+            self.unsynced_bytes = 0;
+            if mem::take(&mut self.has_warned) {
+                self.workers.status.set_snapshot_error(None);
+            }
+        }
+        state.position().index.saturating_sub(self.durable)
+    }
+
+    fn sync<M: RawStateMachine>(&mut self, state: &mut Replicated<M>) -> Result<(), StopReason> {
+        state.sync()?;
+        if self.read_lag(state) >= UNSYNCED_ENTRIES_MAX || self.unsynced_bytes >= UNSYNCED_BYTES_MAX
+        {
+            if !mem::replace(&mut self.has_warned, true) {
+                self.workers.warn(NOT_SYNCED.into());
+            }
+            self.workers.status.set_snapshot_error(Some(NOT_SYNCED.into()));
+        }
+        Ok(())
+    }
+
+    /// Removes a received snapshot that only refers to staged data. Once the staged data has become
+    /// the live state, the snapshot is no longer a usable copy of the state.
+    fn remove_staged<M: RawStateMachine>(&mut self, state: &Replicated<M>) {
+        if self.received.is_some() && state.stager().is_some() {
+            self.remove_received(state.durable_index());
+        }
+    }
+
+    /// Removes the received snapshot if the state machine has persisted it.
+    ///
+    /// Call this only at startup or after applying entries, because only then is the durable log
+    /// known to cover the snapshot. At other times, the state may be ahead of the log, and a
+    /// replica can only restart from such a state if the snapshot still exists.
+    fn remove_received(&mut self, durable: u64) {
+        if self.received.take_if(|index| *index <= durable).is_some()
+            && let Err(error) = self.files.remove_up_to(durable)
+        {
+            self.workers.warn(format!("cannot remove an obsolete received snapshot: {error}"));
+        }
+    }
+}

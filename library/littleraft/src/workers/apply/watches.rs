@@ -1,0 +1,96 @@
+//! Watches, which are reads that are repeated after each change of the state until they succeed.
+//!
+//! The caller's [`Pending`](crate::Pending) owns the closure and the permit, so dropping it frees
+//! both even if the applier is idle or paused.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::error::ReadError;
+use crate::runtime::panics::contain_panic;
+use crate::runtime::pending::{Owned, Responder};
+
+/// Checks a state, and returns whether the caller still waits. It is `None` after the watch ends.
+type Check<M> = Option<Box<dyn FnMut(&M) -> bool + Send>>;
+
+/// The replica's end of a watch. Dropping it fails the request.
+pub(crate) struct Watch<M>(Weak<Mutex<Check<M>>>);
+
+impl<M: 'static> Watch<M> {
+    /// Returns a watch, and the part of it that the caller must own.
+    pub(crate) fn new<T: Send + 'static>(
+        responder: Responder<T, ReadError>,
+        mut find: impl FnMut(&M) -> Option<T> + Send + 'static,
+    ) -> (Self, Owned) {
+        let mut responder = Some(responder);
+        let check: Check<M> = Some(Box::new(move |machine| {
+            let found = catch_unwind(AssertUnwindSafe(|| find(machine)));
+            if let Some(result) = found.map_err(|_| ReadError::Panicked).transpose()
+                && let Some(responder) = responder.take()
+            {
+                responder.send(result);
+            }
+            responder.is_some()
+        }));
+        let check = Arc::new(Mutex::new(check));
+        (Self(Arc::downgrade(&check)), check)
+    }
+}
+
+impl<M> Watch<M> {
+    /// Runs the closure, and returns whether the caller still waits.
+    pub(crate) fn check(&self, machine: &M) -> bool {
+        self.access(|check| check.as_mut().is_some_and(|check| check(machine))) == Some(true)
+    }
+
+    /// Calls `f`, unless the caller has dropped the watch. The caller never takes the lock, so its
+    /// code may run under it. Both `f` and the last reference can drop the closure, which may
+    /// panic.
+    fn access<T>(&self, f: impl FnOnce(&mut Check<M>) -> T) -> Option<T> {
+        let check = self.0.upgrade()?;
+        let access = move || f(&mut check.lock());
+        contain_panic("drop", access).ok()
+    }
+}
+
+impl<M> Drop for Watch<M> {
+    fn drop(&mut self) {
+        self.access(|check| *check = None);
+    }
+}
+
+/// Adds a watch, if there is one. Removes the dropped watches before the list grows, because an
+/// idle replica never checks them.
+pub(crate) fn add_watch<M>(watches: &mut Vec<Watch<M>>, watch: Option<Watch<M>>) {
+    let Some(watch) = watch else { return };
+    if watches.len() == watches.capacity() {
+        watches.retain(|watch| watch.0.strong_count() > 0);
+        // The spare capacity amortizes the scan.
+        watches.reserve(watches.len());
+    }
+    watches.push(watch);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropped_watches_do_not_accumulate() {
+        let mut watches = Vec::new();
+        let mut add = || {
+            let (watch, owned) = Watch::new(Responder::new().0, |(): &()| None::<()>);
+            add_watch(&mut watches, Some(watch));
+            owned
+        };
+        let _waiting = add();
+        for _ in 0..1000 {
+            drop(add());
+        }
+        assert!(watches.len() < 10, "{} watches remain", watches.len());
+        watches.retain(|watch| watch.check(&()));
+        assert_eq!(watches.len(), 1);
+    }
+}
