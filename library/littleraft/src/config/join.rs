@@ -7,7 +7,7 @@ use crate::error::StartError;
 
 /// The settings with which a replica finds its cluster.
 #[derive(Clone)]
-pub(crate) struct Settings {
+pub(crate) struct JoinSettings {
     /// The replica's id.
     pub id: ReplicaId,
     /// Its peer address.
@@ -15,7 +15,7 @@ pub(crate) struct Settings {
     /// The cluster token.
     pub token: String,
     /// What the replica may do if no cluster lists it.
-    pub mode: Mode,
+    pub mode: JoinMode,
     /// The configured members.
     pub members: Vec<Member>,
     /// Further addresses of members.
@@ -30,7 +30,7 @@ pub(crate) struct Settings {
 
 /// What a replica may do if no cluster lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum JoinMode {
     /// Bootstrap a cluster with the configured members.
     Bootstrap,
     /// Add itself to the cluster at the configured addresses.
@@ -39,10 +39,10 @@ pub(crate) enum Mode {
     Idle,
 }
 
-impl Settings {
+impl JoinSettings {
     /// Returns the hash of the token, unless the replica joins without one.
     pub(crate) fn token_hash(&self) -> Option<u64> {
-        let is_omitted = self.mode == Mode::Join && self.token.is_empty();
+        let is_omitted = self.mode == JoinMode::Join && self.token.is_empty();
         (!is_omitted).then(|| token_hash(&self.token))
     }
 
@@ -59,10 +59,12 @@ impl Settings {
         let is_listed = |peer: &String| address_hashes.contains(&address_hash(peer));
         self.peers().any(is_listed)
             || match self.mode {
-                Mode::Bootstrap => {
+                JoinMode::Bootstrap => {
                     initial_settings == settings_hash(token_hash(&self.token), &self.members)
                 }
-                Mode::Join | Mode::Idle => self.join_at.is_empty() && self.peers().next().is_none(),
+                JoinMode::Join | JoinMode::Idle => {
+                    self.join_at.is_empty() && self.peers().next().is_none()
+                }
             }
     }
 

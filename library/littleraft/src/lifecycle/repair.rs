@@ -2,7 +2,7 @@
 //!
 //! 1. Corruption fails the start, or stops the member. If only data for other members is
 //!    unreadable, the member first keeps serving until the others form a majority
-//!    (`Node::stop_for_repair`).
+//!    (`RaftLoop::stop_for_repair`).
 //! 2. The replica sends a join request with a new directory id, and repeats it like any new replica
 //!    (`join/mod.rs`). The cluster id and the addresses come from the member file, because the log
 //!    may be unreadable.
@@ -25,7 +25,7 @@ use littleraft_core::{Identity, MemberId};
 
 use super::Lifecycle;
 use crate::error::{StartError, StopReason, StorageError};
-use crate::lifecycle::join::{Admission, Data, Decision};
+use crate::lifecycle::join::{Admission, Decision, DiskContents};
 use crate::runtime::host::Observation;
 use crate::state_machine::raw::RawStateMachine;
 use crate::storage::repairer::{MemberFile, RepairError};
@@ -44,8 +44,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         let Some(repairer) = self.repairer.clone() else {
             return Err(error);
         };
-        let id = self.env.settings.id;
-        let host = self.env.host.clone();
+        let id = self.resources.settings.id;
+        let host = self.resources.host.clone();
         let abandon = |reason: RepairError| {
             if !matches!(reason, RepairError::Alone) {
                 tracing::error!(%id, "cannot repair this member: {reason}");
@@ -66,7 +66,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
             None => {
                 let file = repairer.check_repair(id, &old).map_err(abandon)?;
                 let backoff = repairer.check_rate(&file, host.unix_time()).map_err(abandon)?;
-                self.env.status.record_member_stop(corruption.clone());
+                self.resources.status.record_member_stop(corruption.clone());
                 self.rejoin(file, backoff).await?
             }
         };
@@ -80,12 +80,12 @@ impl<M: RawStateMachine> Lifecycle<M> {
     /// Lets the application close the state's files. Requests fail in the meantime, because its
     /// hook may wait for code that waits for a request.
     fn release_state_files(&mut self) {
-        self.env.requests.watches.clear();
+        self.resources.requests.watches.clear();
         if let Some(hook) = &mut self.before_repair {
-            self.env.requests.close(&self.env.status);
+            self.resources.requests.close(&self.resources.status);
             hook();
         }
-        self.env.requests.reopen();
+        self.resources.requests.reopen();
     }
 
     async fn rejoin(
@@ -93,9 +93,10 @@ impl<M: RawStateMachine> Lifecycle<M> {
         file: MemberFile,
         backoff: Duration,
     ) -> Result<Admission, StartError> {
-        let id = MemberId::new(self.env.settings.id, self.env.host.random());
-        let mut joiner = self.new_joiner(id, Data::Corrupt(file.identity.cluster), Some(file))?;
-        joiner.delay(self.env.host.after(backoff));
+        let id = MemberId::new(self.resources.settings.id, self.resources.host.random());
+        let mut joiner =
+            self.new_joiner(id, DiskContents::Corrupt(file.identity.cluster), Some(file))?;
+        joiner.delay(self.resources.host.after(backoff));
         match self.request_admission(&mut joiner, None).await? {
             Decision::Admitted(admission) => Ok(admission),
             Decision::Founded(_) => unreachable!("corrupt replica should have no initial members"),
@@ -105,7 +106,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
     /// Drops a corrupt part of the log that the state covers. Returns `error` if that does not
     /// help.
     pub(super) fn repair_locally(&self, machine: &M, error: StartError) -> Result<(), StartError> {
-        let id = self.env.settings.id;
+        let id = self.resources.settings.id;
         if let (StartError::Storage(StorageError::Corrupt(cause)), Some(repairer)) =
             (&error, &self.repairer)
         {
@@ -136,7 +137,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
             if !file.is_repairing() {
                 file.begin_repair(
                     "its data directory was empty".into(),
-                    self.env.host.unix_time(),
+                    self.resources.host.unix_time(),
                     None,
                 );
             }

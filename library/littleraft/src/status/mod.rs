@@ -7,7 +7,7 @@ pub(crate) mod shared;
 mod types;
 
 pub use self::event::{Event, Repair};
-pub use crate::runtime::channel::RequestCounts;
+pub use crate::runtime::limit::RequestCounts;
 pub use crate::state_machine::replicated::digests::DigestMismatch;
 pub use littleraft_core::{
     Campaign, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,

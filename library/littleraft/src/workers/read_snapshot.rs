@@ -30,7 +30,7 @@ const READ_AHEAD_UNLIMITED: usize = 1 << 28;
 type ChunkResult = io::Result<(Vec<u8>, bool)>;
 
 /// A snapshot to send. Dropping it ends its worker.
-pub(crate) struct Source {
+pub(crate) struct OutgoingSnapshot {
     /// A chunk without data.
     pub(crate) probe: InstallSnapshot,
     /// The chunks that may have to be resent.
@@ -42,7 +42,7 @@ pub(crate) struct Source {
     read_ahead: usize,
 }
 
-impl Source {
+impl OutgoingSnapshot {
     pub(crate) fn from_file(
         files: &SnapshotFiles,
         position: LogId,

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, StopReason};
-use littleraft::internal::{DigestCommand, Replicated, Sessions};
+use littleraft::internal::{DigestCommand, ReplicatedState, Sessions};
 use littleraft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
@@ -202,7 +202,7 @@ impl raw::DurableStateMachine for Store {
 fn digests_and_timers_see_committed_state() {
     const PROCESS: u64 = 7;
     let mut state =
-        Replicated::new(Store::default(), SnapshotMeta::default(), Sessions::default(), 1);
+        ReplicatedState::new(Store::default(), SnapshotMeta::default(), Sessions::default(), 1);
     state.compare_digests(PROCESS, false);
     let batch = [EntryKind::Command, EntryKind::Wake, EntryKind::Command, EntryKind::Digest];
     for (index, kind) in (1..).zip(batch) {

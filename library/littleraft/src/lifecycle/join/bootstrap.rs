@@ -14,9 +14,9 @@ use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
 use littleraft_core::message::Ping;
 use littleraft_core::{Member, Membership, ReplicaId};
 
-use super::joiner::{Data, Joiner, PEERS_MAX};
+use super::joiner::{DiskContents, Joiner, PEERS_MAX};
 use crate::config::addresses::{is_local, is_same_address, is_valid_address, settings_hash};
-use crate::config::join::{Mode, Settings};
+use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
 
 const PING_INTERVAL: u64 = crate::runtime::time::PING_INTERVAL.as_nanos() as u64;
@@ -38,11 +38,11 @@ pub(super) struct Bootstrap {
 }
 
 impl Bootstrap {
-    pub(super) fn new(settings: &Settings, data: &Data) -> Self {
+    pub(super) fn new(settings: &JoinSettings, data: &DiskContents) -> Self {
         let (members, token_hash) = match data {
-            Data::Restored(first) => (first.members.clone(), Some(first.token_hash)),
-            Data::Corrupt(_) => (Vec::new(), settings.token_hash()),
-            _ if settings.mode == Mode::Bootstrap && settings.cluster.is_none() => {
+            DiskContents::Restored(first) => (first.members.clone(), Some(first.token_hash)),
+            DiskContents::Corrupt(_) => (Vec::new(), settings.token_hash()),
+            _ if settings.mode == JoinMode::Bootstrap && settings.cluster.is_none() => {
                 (settings.members.clone(), settings.token_hash())
             }
             _ => (Vec::new(), settings.token_hash()),
@@ -100,21 +100,22 @@ impl Joiner {
 
     /// Returns whether any other replica could admit this one.
     pub(crate) fn may_have_peers(&self) -> bool {
-        self.settings.mode != Mode::Bootstrap
+        self.settings.mode != JoinMode::Bootstrap
             || self.bootstrap.members.len() > 1
             || !self.former.members.is_empty()
     }
 
     /// Answers the request of another replica that has not entered a cluster.
     pub(super) fn answer(&mut self, now: u64, request: &JoinRequest) -> JoinOutcome {
-        if let Data::Corrupt(_) = self.data {
+        if let DiskContents::Corrupt(_) = self.data {
             return JoinOutcome::Rejected(JoinRejection::Repairing);
         }
         if !self.adopt(request) {
             return JoinOutcome::Rejected(JoinRejection::OtherSettings);
         }
         // A replica that a new cluster would deprive of its state must not count as empty.
-        let has_state = matches!(self.data, Data::StateOnly(_) | Data::Unreplicated);
+        let has_state =
+            matches!(self.data, DiskContents::StateOnly(_) | DiskContents::Unreplicated);
         if has_state && !(self.settings.imports && self.is_founder()) {
             return JoinOutcome::Rejected(JoinRejection::NotReady);
         }
@@ -184,7 +185,7 @@ impl Joiner {
                 ..Member::voter(member.id, &member.address)
             });
         }
-        let is_restored = matches!(self.data, Data::Restored(_));
+        let is_restored = matches!(self.data, DiskContents::Restored(_));
         if !missing.is_empty() {
             return Err(if is_restored {
                 JoinError::IncompleteRestore(missing)
@@ -230,9 +231,13 @@ impl Joiner {
     fn check_ready(&mut self, now: u64) -> Result<(), JoinError> {
         match self.data {
             // A restore is the operator's decision to abandon the existing cluster.
-            Data::Restored(_) => return Ok(()),
-            Data::StateOnly(_) if !self.may_import() => return Err(JoinError::StateWithoutLog),
-            Data::Unreplicated if !self.may_import() => return Err(JoinError::ExistingState),
+            DiskContents::Restored(_) => return Ok(()),
+            DiskContents::StateOnly(_) if !self.may_import() => {
+                return Err(JoinError::StateWithoutLog);
+            }
+            DiskContents::Unreplicated if !self.may_import() => {
+                return Err(JoinError::ExistingState);
+            }
             _ => {}
         }
         let may_have_data = |id: &ReplicaId| {
@@ -251,7 +256,7 @@ impl Joiner {
     /// Identifies the backup or the import that this replica expects the cluster to start with.
     fn initial_state(&self) -> Option<u64> {
         match &self.data {
-            Data::Restored(first) => Some(first.settings_hash),
+            DiskContents::Restored(first) => Some(first.settings_hash),
             _ => self.settings.imports.then(|| self.bootstrap.settings_hash()),
         }
     }
@@ -261,8 +266,8 @@ impl Joiner {
     }
 
     fn is_idle(&self) -> bool {
-        self.settings.mode == Mode::Idle
+        self.settings.mode == JoinMode::Idle
             && self.settings.cluster.is_none()
-            && !matches!(self.data, Data::Restored(_) | Data::Corrupt(_))
+            && !matches!(self.data, DiskContents::Restored(_) | DiskContents::Corrupt(_))
     }
 }

@@ -9,7 +9,7 @@ use littleraft_core::{Member, MemberId, Membership, Message, ReplicaId, Snapshot
 use super::bootstrap::Bootstrap;
 use super::discovery::FormerCluster;
 use crate::config::addresses::is_valid_address;
-use crate::config::join::{Mode, Settings};
+use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
 use crate::runtime::time::{MILLISECOND, SECOND};
 
@@ -25,7 +25,7 @@ pub(super) const PEERS_MAX: usize = 256;
 
 /// What a replica has on its disk when it requests to join.
 #[derive(Debug)]
-pub(crate) enum Data {
+pub(crate) enum DiskContents {
     /// Neither a log nor a state.
     Empty,
     /// A state that no cluster has written.
@@ -68,14 +68,14 @@ pub(super) struct Reply {
 
 /// A replica that has not entered a cluster.
 pub(crate) struct Joiner {
-    pub(super) settings: Settings,
+    pub(super) settings: JoinSettings,
     /// The replica and its new data directory.
     pub id: MemberId,
     pub(super) is_witness: bool,
     /// A random id that each reply echoes, so that replies to an earlier process are ignored.
     process: u64,
     /// What the replica has on its disk.
-    pub data: Data,
+    pub data: DiskContents,
     pub(super) bootstrap: Bootstrap,
     pub(super) former: FormerCluster,
     /// The latest addresses from which a member has pinged this replica.
@@ -100,11 +100,11 @@ pub(crate) struct Joiner {
 impl Joiner {
     /// Returns a joiner that has not sent a request yet.
     pub(crate) fn new(
-        settings: Settings,
+        settings: JoinSettings,
         id: MemberId,
         is_witness: bool,
         process: u64,
-        data: Data,
+        data: DiskContents,
     ) -> Self {
         Self {
             bootstrap: Bootstrap::new(&settings, &data),
@@ -136,16 +136,16 @@ impl Joiner {
     /// A replica with data of a cluster may only enter that one, because joining replaces the data.
     pub(crate) fn cluster(&self) -> u64 {
         match &self.data {
-            Data::Empty | Data::Unreplicated => self.settings.cluster.unwrap_or(0),
-            Data::StateOnly(cluster) | Data::Corrupt(cluster) => *cluster,
-            Data::Restored(first) => first.cluster,
+            DiskContents::Empty | DiskContents::Unreplicated => self.settings.cluster.unwrap_or(0),
+            DiskContents::StateOnly(cluster) | DiskContents::Corrupt(cluster) => *cluster,
+            DiskContents::Restored(first) => first.cluster,
         }
     }
 
     /// Returns the members that this replica expects, as far as it knows any.
     pub(crate) fn expected_members(&self) -> &[Member] {
         match (self.former.followed_members(), &self.data) {
-            ([], _) | (_, Data::Restored(_)) => &self.bootstrap.members,
+            ([], _) | (_, DiskContents::Restored(_)) => &self.bootstrap.members,
             (former, _) => former,
         }
     }
@@ -153,7 +153,7 @@ impl Joiner {
     /// Returns whether this replica may add its id to a cluster. One with data of a cluster may
     /// not, because it may have been removed.
     fn may_add(&self) -> bool {
-        self.settings.mode == Mode::Join && matches!(self.data, Data::Empty)
+        self.settings.mode == JoinMode::Join && matches!(self.data, DiskContents::Empty)
     }
 
     /// Returns whether a permanent rejection comes from the cluster that `join` has named.
@@ -186,7 +186,9 @@ impl Joiner {
 
     fn handle_reply(&mut self, now: u64, cluster: u64, from: MemberId, mut outcome: JoinOutcome) {
         self.silent_since = Some(now);
-        if let (JoinOutcome::Accepted(committed), Data::Restored(own)) = (&outcome, &self.data) {
+        if let (JoinOutcome::Accepted(committed), DiskContents::Restored(own)) =
+            (&outcome, &self.data)
+        {
             // The logs of two backups would match, although the states differ.
             if committed.membership.settings_hash != own.settings_hash {
                 outcome = JoinOutcome::Rejected(JoinRejection::OtherSettings);
@@ -289,7 +291,7 @@ impl Joiner {
     fn no_member(&self) -> JoinError {
         let addresses: Vec<_> = self.addresses().into_keys().collect();
         match (self.replies.keys().next(), &self.data) {
-            (Some(&by), Data::Corrupt(_) | Data::StateOnly(_)) => {
+            (Some(&by), DiskContents::Corrupt(_) | DiskContents::StateOnly(_)) => {
                 let reason = JoinRejection::Repairing;
                 JoinError::Rejected { by, reason }
             }

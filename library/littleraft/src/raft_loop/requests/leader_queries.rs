@@ -8,7 +8,8 @@ use littleraft_core::{Input, LeaderQuery};
 
 use crate::error::ReadError;
 use crate::raft_loop::shared_core::Core;
-use crate::runtime::channel::{Limit, Sender};
+use crate::runtime::channel::Sender;
+use crate::runtime::limit::Limit;
 use crate::runtime::panics::contain_panic;
 use crate::runtime::pending::Responder;
 use crate::runtime::time::after;

@@ -5,7 +5,7 @@ use std::mem;
 use crate::config::{Config, Retention};
 use crate::error::StopReason;
 use crate::state_machine::raw::RawStateMachine;
-use crate::state_machine::replicated::Replicated;
+use crate::state_machine::replicated::ReplicatedState;
 use crate::storage::Storage;
 use crate::storage::snapshot_files::SnapshotFiles;
 use crate::workers::{Report, Workers};
@@ -36,7 +36,7 @@ pub(super) struct SyncPolicy {
 
 impl SyncPolicy {
     pub(super) fn new<M: RawStateMachine>(
-        state: &Replicated<M>,
+        state: &ReplicatedState<M>,
         storage: &Storage,
         config: &Config,
         workers: Workers,
@@ -65,7 +65,7 @@ impl SyncPolicy {
 
     pub(super) fn record_applied<M: RawStateMachine>(
         &mut self,
-        state: &mut Replicated<M>,
+        state: &mut ReplicatedState<M>,
         entries: u64,
         bytes: usize,
         free_bytes: Option<u64>,
@@ -94,7 +94,7 @@ impl SyncPolicy {
     }
 
     /// Reads the durable index, and returns the number of applied entries after it.
-    fn read_lag<M: RawStateMachine>(&mut self, state: &Replicated<M>) -> u64 {
+    fn read_lag<M: RawStateMachine>(&mut self, state: &ReplicatedState<M>) -> u64 {
         let previous = self.durable;
         self.durable = state.durable_index();
         if self.durable > previous {
@@ -106,7 +106,10 @@ impl SyncPolicy {
         state.position().index.saturating_sub(self.durable)
     }
 
-    fn sync<M: RawStateMachine>(&mut self, state: &mut Replicated<M>) -> Result<(), StopReason> {
+    fn sync<M: RawStateMachine>(
+        &mut self,
+        state: &mut ReplicatedState<M>,
+    ) -> Result<(), StopReason> {
         state.sync()?;
         if self.read_lag(state) >= UNSYNCED_ENTRIES_MAX || self.unsynced_bytes >= UNSYNCED_BYTES_MAX
         {
@@ -120,7 +123,7 @@ impl SyncPolicy {
 
     /// Removes a received snapshot that only refers to staged data. Once the staged data has become
     /// the live state, the snapshot is no longer a usable copy of the state.
-    fn remove_staged<M: RawStateMachine>(&mut self, state: &Replicated<M>) {
+    fn remove_staged<M: RawStateMachine>(&mut self, state: &ReplicatedState<M>) {
         if self.received.is_some() && state.stager().is_some() {
             self.remove_received(state.durable_index());
         }

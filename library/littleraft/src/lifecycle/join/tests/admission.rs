@@ -81,7 +81,7 @@ fn reply_of_leader<M: RawStateMachine>(
     });
     leader.elect();
 
-    let mut wiped = Joiner::new(settings(3), MemberId::new(3, 200), false, 1, Data::Empty);
+    let mut wiped = Joiner::new(settings(3), MemberId::new(3, 200), false, 1, DiskContents::Empty);
     drop(poll(&mut wiped, 0));
     leader.deliver(*wiped.outbox.remove(0).1);
     for (_, reply) in leader.sent.try_iter() {

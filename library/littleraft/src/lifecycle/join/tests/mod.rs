@@ -8,9 +8,9 @@ use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply};
 use littleraft_core::message::{Body, Ping};
 use littleraft_core::{Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
 
-use super::{Data, Decision, Joiner};
+use super::{Decision, DiskContents, Joiner};
 use crate::config::addresses::{address_hashes, token_hash};
-use crate::config::join::{Mode, Settings};
+use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
 use crate::runtime::time::SECOND;
 
@@ -35,12 +35,12 @@ fn membership(count: u64) -> Membership {
 }
 
 /// Returns the settings of one of three initial members.
-fn settings(id: u64) -> Settings {
-    Settings {
+fn settings(id: u64) -> JoinSettings {
+    JoinSettings {
         id: ReplicaId(id),
         address: id.to_string(),
         token: "token".into(),
-        mode: Mode::Bootstrap,
+        mode: JoinMode::Bootstrap,
         members: voters(3),
         join_at: Vec::new(),
         cluster: None,
@@ -49,29 +49,29 @@ fn settings(id: u64) -> Settings {
     }
 }
 
-fn joiner(id: u64, data: Data, adjust: impl FnOnce(&mut Settings)) -> Joiner {
+fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -> Joiner {
     let mut settings = settings(id);
     adjust(&mut settings);
     Joiner::new(settings, member_id(id), false, 1, data)
 }
 
-fn with_data(id: u64, data: Data) -> Joiner {
+fn with_data(id: u64, data: DiskContents) -> Joiner {
     joiner(id, data, |_| {})
 }
 
 fn empty(id: u64) -> Joiner {
-    with_data(id, Data::Empty)
+    with_data(id, DiskContents::Empty)
 }
 
 fn idle(id: u64) -> Joiner {
-    joiner(id, Data::Empty, |settings| {
-        settings.mode = Mode::Idle;
+    joiner(id, DiskContents::Empty, |settings| {
+        settings.mode = JoinMode::Idle;
         settings.members = Vec::new();
     })
 }
 
 fn restored(id: u64, settings_hash: u64) -> Joiner {
-    with_data(id, Data::Restored(Membership { settings_hash, ..membership(3) }))
+    with_data(id, DiskContents::Restored(Membership { settings_hash, ..membership(3) }))
 }
 
 fn poll(joiner: &mut Joiner, now: u64) -> Result<Membership, JoinError> {
@@ -157,9 +157,10 @@ fn founder_waits_for_all_initial_members() {
 
 #[test]
 fn witness_is_never_the_founder() {
-    let mut network = Network::new(
-        [1, 2, 3].map(|id| joiner(id, Data::Empty, |settings| settings.members[0].witness = true)),
-    );
+    let mut network =
+        Network::new([1, 2, 3].map(|id| {
+            joiner(id, DiskContents::Empty, |settings| settings.members[0].witness = true)
+        }));
     network.get(1).is_witness = true;
     assert_eq!(network.run(1), missing(2));
     assert!(network.run(2).unwrap().is_witness(ReplicaId(1)));
@@ -167,14 +168,15 @@ fn witness_is_never_the_founder() {
 
 #[test]
 fn other_settings_block_a_bootstrap() {
-    let differences: [fn(&mut Settings); 4] = [
+    let differences: [fn(&mut JoinSettings); 4] = [
         |settings| settings.token.push('2'),
         |settings| settings.members = voters(4),
         |settings| settings.members[1].witness = true,
         |settings| settings.imports = true,
     ];
     for difference in differences {
-        let mut network = Network::new([empty(1), empty(2), joiner(3, Data::Empty, difference)]);
+        let mut network =
+            Network::new([empty(1), empty(2), joiner(3, DiskContents::Empty, difference)]);
         assert_eq!(network.run(1), rejected(3, JoinRejection::OtherSettings));
     }
 }
@@ -205,7 +207,7 @@ fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
 fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
     let mut network = Network::new([empty(1), empty(2), empty(3), idle(4)]);
     network.get(1).remember(&membership(4), "members".into(), false);
-    network.get(4).data = Data::StateOnly(CLUSTER);
+    network.get(4).data = DiskContents::StateOnly(CLUSTER);
     let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(1), Err(error));
 }
@@ -213,7 +215,7 @@ fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
 #[test]
 fn cluster_that_is_admitting_the_founder_blocks_a_bootstrap() {
     let outcome_after = |reason| {
-        let mut sole = joiner(1, Data::Empty, |settings| settings.members = voters(1));
+        let mut sole = joiner(1, DiskContents::Empty, |settings| settings.members = voters(1));
         sole.handle(0, reply(CLUSTER, JoinOutcome::Rejected(reason)));
         poll(&mut sole, 0)
     };
@@ -226,7 +228,9 @@ fn cluster_that_is_admitting_the_founder_blocks_a_bootstrap() {
 #[test]
 fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
     let sole = |address| {
-        joiner(1, Data::Empty, |settings| settings.members = vec![Member::voter(1, address)])
+        joiner(1, DiskContents::Empty, |settings| {
+            settings.members = vec![Member::voter(1, address)]
+        })
     };
     assert!(poll(&mut sole("127.0.0.1:1"), 0).is_ok());
     let mut remote = sole("10.0.0.1:1");
@@ -239,7 +243,7 @@ fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
 #[test]
 fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
     for is_repairing in [false, true] {
-        let mut sole = joiner(1, Data::Empty, |settings| settings.members = voters(1));
+        let mut sole = joiner(1, DiskContents::Empty, |settings| settings.members = voters(1));
         sole.remember(&membership(3), "members".into(), is_repairing);
         assert!(matches!(poll(&mut sole, 0), Err(JoinError::FormerMembers(..))));
         assert_eq!(!sole.outbox.is_empty(), is_repairing);
@@ -248,8 +252,8 @@ fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
 
 #[test]
 fn configured_cluster_id_blocks_a_bootstrap() {
-    for mode in [Mode::Bootstrap, Mode::Idle] {
-        let mut founder = joiner(1, Data::Empty, |settings| {
+    for mode in [JoinMode::Bootstrap, JoinMode::Idle] {
+        let mut founder = joiner(1, DiskContents::Empty, |settings| {
             settings.mode = mode;
             settings.cluster = Some(CLUSTER);
         });
@@ -264,8 +268,8 @@ fn configured_cluster_id_blocks_a_bootstrap() {
 fn existing_data_blocks_a_bootstrap() {
     let states = || {
         [
-            (Data::StateOnly(CLUSTER), JoinError::StateWithoutLog),
-            (Data::Unreplicated, JoinError::ExistingState),
+            (DiskContents::StateOnly(CLUSTER), JoinError::StateWithoutLog),
+            (DiskContents::Unreplicated, JoinError::ExistingState),
         ]
     };
     for (data, error) in states() {
@@ -277,7 +281,8 @@ fn existing_data_blocks_a_bootstrap() {
         assert_eq!(network.run(1), rejected(3, JoinRejection::NotReady));
         assert_eq!(network.run(3), Err(error));
     }
-    let mut network = Network::new([empty(1), empty(2), with_data(3, Data::Corrupt(CLUSTER))]);
+    let mut network =
+        Network::new([empty(1), empty(2), with_data(3, DiskContents::Corrupt(CLUSTER))]);
     assert_eq!(network.run(1), rejected(3, JoinRejection::Repairing));
     assert_eq!(network.run(3), rejected(1, JoinRejection::Repairing));
 }
@@ -285,9 +290,9 @@ fn existing_data_blocks_a_bootstrap() {
 #[test]
 fn only_the_founder_imports_its_state() {
     let importer = |id, data| joiner(id, data, |settings| settings.imports = true);
-    let mut network = Network::new([1, 2, 3].map(|id| importer(id, Data::Unreplicated)));
+    let mut network = Network::new([1, 2, 3].map(|id| importer(id, DiskContents::Unreplicated)));
     assert_eq!(network.run(1), rejected(2, JoinRejection::NotReady));
-    network.start(importer(2, Data::Empty));
+    network.start(importer(2, DiskContents::Empty));
     network.start(empty(3));
     assert!(network.run(1).is_ok());
 }
@@ -295,13 +300,13 @@ fn only_the_founder_imports_its_state() {
 /// The peer may have entered a cluster since it sent the reply.
 #[test]
 fn reply_to_an_earlier_process_is_ignored() {
-    let pair = |id| joiner(id, Data::Empty, |settings| settings.members = voters(2));
+    let pair = |id| joiner(id, DiskContents::Empty, |settings| settings.members = voters(2));
     let mut first = pair(1);
     let mut peer = pair(2);
     assert_eq!(poll(&mut first, 0), missing(2));
     peer.handle(0, *first.outbox.remove(0).1);
     let reply = *peer.outbox.remove(0).1;
-    let mut second = Joiner::new(first.settings.clone(), first.id, false, 2, Data::Empty);
+    let mut second = Joiner::new(first.settings.clone(), first.id, false, 2, DiskContents::Empty);
     second.handle(0, reply.clone());
     assert_eq!(poll(&mut second, 0), missing(2));
     first.handle(0, reply);
@@ -358,10 +363,10 @@ fn acceptance_must_list_the_directory_and_match_the_data() {
         joiner.handle(0, reply(cluster, JoinOutcome::Accepted(committed)));
         poll(&mut joiner, 0).is_ok()
     };
-    assert!(is_admitted(Data::Empty, CLUSTER, membership(3)));
-    assert!(!is_admitted(Data::Empty, 0, membership(3)));
-    assert!(!is_admitted(Data::Empty, CLUSTER, Membership::initial(voters(3))));
-    for data in [Data::Corrupt, Data::StateOnly] {
+    assert!(is_admitted(DiskContents::Empty, CLUSTER, membership(3)));
+    assert!(!is_admitted(DiskContents::Empty, 0, membership(3)));
+    assert!(!is_admitted(DiskContents::Empty, CLUSTER, Membership::initial(voters(3))));
+    for data in [DiskContents::Corrupt, DiskContents::StateOnly] {
         assert!(is_admitted(data(CLUSTER), CLUSTER, membership(3)));
         assert!(!is_admitted(data(CLUSTER + 1), CLUSTER, membership(3)));
     }
@@ -389,8 +394,8 @@ fn join_tries_other_addresses_only_after_two_seconds_of_silence() {
         drop(poll(joiner, now));
         joiner.outbox.drain(..).map(|(address, _)| address).collect::<Vec<_>>()
     };
-    let mut joiner = joiner(1, Data::Empty, |settings| {
-        settings.mode = Mode::Join;
+    let mut joiner = joiner(1, DiskContents::Empty, |settings| {
+        settings.mode = JoinMode::Join;
         settings.members = Vec::new();
         settings.join_at = vec!["2".into()];
     });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 /// An address at which a replica may listen.
 #[derive(Debug)]
-pub(super) struct Candidate {
+pub(super) struct CandidateAddress {
     pub(super) address: Arc<str>,
     state: State,
     /// The time of the first ping since the last reply.
@@ -18,7 +18,7 @@ enum State {
     Failed,
 }
 
-impl Candidate {
+impl CandidateAddress {
     fn new(address: &str) -> Self {
         Self { address: address.into(), state: State::Untested, waiting_since: None }
     }
@@ -33,12 +33,12 @@ impl Candidate {
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     /// The address in the membership, if the replica is a member.
-    recorded: Option<Candidate>,
+    recorded: Option<CandidateAddress>,
     /// An address that the replica or another member has reported.
-    reported: Option<Candidate>,
+    reported: Option<CandidateAddress>,
     /// The previously recorded address. The replica may not have moved yet, or the new address may
     /// be wrong, and correcting it requires a quorum.
-    former: Option<Candidate>,
+    former: Option<CandidateAddress>,
     /// The address of the replica's last reply.
     last_confirmed: Option<Arc<str>>,
     /// The time of the replica's last ping.
@@ -72,10 +72,10 @@ impl Peer {
         if self.recorded() == Some(address) {
             return;
         }
-        let is_same = |candidate: &mut Candidate| *candidate.address == *address;
+        let is_same = |candidate: &mut CandidateAddress| *candidate.address == *address;
         let known = self.reported.take_if(is_same);
         let known = known.or(self.former.take_if(is_same));
-        let candidate = known.unwrap_or_else(|| Candidate::new(address));
+        let candidate = known.unwrap_or_else(|| CandidateAddress::new(address));
         if let Some(former) = self.recorded.replace(candidate) {
             self.former = Some(former);
         }
@@ -83,7 +83,7 @@ impl Peer {
 
     /// Keeps only the current route, over which a removed member learns of its removal.
     pub(super) fn remove_from_members(&mut self) {
-        self.reported = self.route().map(|address| Candidate::new(address));
+        self.reported = self.route().map(|address| CandidateAddress::new(address));
         self.recorded = None;
         self.former = None;
         self.last_confirmed = None;
@@ -92,9 +92,10 @@ impl Peer {
     /// Stores a reported address, unless the previous one still works. Returns whether it is new.
     pub(super) fn report(&mut self, address: &str) -> bool {
         let is_known = self.candidates().any(|candidate| *candidate.address == *address);
-        let is_new = !is_known && !self.reported.as_ref().is_some_and(Candidate::is_confirmed);
+        let is_new =
+            !is_known && !self.reported.as_ref().is_some_and(CandidateAddress::is_confirmed);
         if is_new {
-            self.reported = Some(Candidate::new(address));
+            self.reported = Some(CandidateAddress::new(address));
         }
         is_new
     }
@@ -140,16 +141,16 @@ impl Peer {
         targets
     }
 
-    fn candidate(&mut self, address: &str) -> Option<&mut Candidate> {
+    fn candidate(&mut self, address: &str) -> Option<&mut CandidateAddress> {
         self.candidates_mut().find(|candidate| *candidate.address == *address)
     }
 
-    fn candidates(&self) -> impl Iterator<Item = &Candidate> {
+    fn candidates(&self) -> impl Iterator<Item = &CandidateAddress> {
         let all = [&self.recorded, &self.reported, &self.former];
         all.into_iter().flatten()
     }
 
-    fn candidates_mut(&mut self) -> impl Iterator<Item = &mut Candidate> {
+    fn candidates_mut(&mut self) -> impl Iterator<Item = &mut CandidateAddress> {
         let all = [&mut self.recorded, &mut self.reported, &mut self.former];
         all.into_iter().flatten()
     }

@@ -5,7 +5,7 @@
 //! which that voter reports in its pings. Because the median is compared with the maximum, members
 //! that are equally erratic rarely trade leadership. All times are in nanoseconds.
 
-mod links;
+mod round_trips;
 mod samples;
 
 use std::cmp::Reverse;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use littleraft_core::{Input, Member, Now, Raft, ReplicaId, State};
 
-use self::links::Links;
+use self::round_trips::RoundTrips;
 use self::samples::{Lag, Samples, WINDOW};
 use crate::runtime::time::SECOND;
 use crate::status::Event;
@@ -36,8 +36,8 @@ const ENCODING_MAX: u64 = 60 * SECOND;
 
 /// The measurements of one replica, and the state of its decision.
 #[derive(Default)]
-pub(crate) struct Health {
-    pub(crate) links: Links,
+pub(crate) struct SlowLeaderDetector {
+    pub(crate) round_trips: RoundTrips,
     sync: Lag,
     apply: Lag,
     /// The latency for this replica's pings.
@@ -63,7 +63,7 @@ struct BackoffPeriod {
     until: u64,
 }
 
-impl Health {
+impl SlowLeaderDetector {
     /// Tracks the progress of the disk and the state machine.
     pub(crate) fn observe(&mut self, now: u64, raft: &Raft) {
         let mut applicable = raft.commit_index().min(raft.durable_index());
@@ -87,7 +87,7 @@ impl Health {
             return None;
         }
         self.next_sample = now.monotonic + SAMPLE_INTERVAL_MIN;
-        self.links.sample(now.monotonic, raft);
+        self.round_trips.sample(now.monotonic, raft);
         self.sync.sample(now.monotonic);
         self.apply.sample(now.monotonic);
         self.limit_timeout(now, raft);
@@ -115,7 +115,7 @@ impl Health {
 
     fn limit_timeout(&self, now: Now, raft: &mut Raft) {
         let recent = |samples: &Samples| samples.max_of_last(TIMEOUT_SAMPLES);
-        let round_trip = self.links.quorum_round_trip(raft, raft.leader(), recent);
+        let round_trip = self.round_trips.quorum_round_trip(raft, raft.leader(), recent);
         // An ineligible replica has no limit, because it would only return the leadership.
         let limit = raft.is_eligible_to_lead().then_some(round_trip);
         raft.step(now, Input::PeerRoundTrip(limit.map(Duration::from_nanos)));
@@ -126,17 +126,17 @@ impl Health {
     fn latency(&self, raft: &Raft, statistic: fn(&Samples) -> u64) -> u64 {
         let apply_lag = statistic(&self.apply.samples).saturating_sub(configured_timeout(raft));
         let lag = statistic(&self.sync.samples).saturating_add(apply_lag);
-        lag.saturating_add(self.links.quorum_round_trip(raft, None, statistic))
+        lag.saturating_add(self.round_trips.quorum_round_trip(raft, None, statistic))
     }
 
     /// Returns the voter with the highest priority among those that are clearly faster than `own`.
     fn faster_voter(&self, raft: &Raft, own: u64) -> Option<ReplicaId> {
         let membership = raft.membership();
         let priority = membership.member(raft.config().id.replica)?.priority;
-        let distance = self.links.quorum_round_trip(raft, None, Samples::min);
+        let distance = self.round_trips.quorum_round_trip(raft, None, Samples::min);
         let margin = configured_timeout(raft) / MARGIN_DIVISOR;
         let rank = |member: &Member| {
-            let latency = self.links.latency(member.member_id())?;
+            let latency = self.round_trips.latency(member.member_id())?;
             // A distant member is healthy, so its priority takes precedence.
             let is_preferred = priority > member.priority;
             let baseline = latency.max(if is_preferred { distance } else { 0 });
@@ -164,7 +164,7 @@ impl Health {
         // The transfer may fail, and each attempt blocks proposals.
         self.no_transfer_before = now.monotonic + duration / 3;
         raft.step(now, Input::TransferToFaster(successor));
-        let round_trip = self.links.quorum_round_trip(raft, None, Samples::median);
+        let round_trip = self.round_trips.quorum_round_trip(raft, None, Samples::median);
         Event::SlowLeader {
             round_trip: Duration::from_nanos(round_trip),
             sync_lag: Duration::from_nanos(self.sync.samples.median()),

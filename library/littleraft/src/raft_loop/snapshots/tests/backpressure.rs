@@ -13,7 +13,7 @@ use super::receive::{chunk, intact_stream};
 use crate::raw::{Snapshot, Stager};
 use crate::runtime::host::threads::{RealHost, block_on};
 use crate::tests::fixture::{SECOND, WorkerEnv, heartbeat, snapshot_at};
-use crate::workers::read_snapshot::Source;
+use crate::workers::read_snapshot::OutgoingSnapshot;
 use crate::workers::store_snapshot::SnapshotReceiver;
 
 const CHUNKS: usize = 200;
@@ -51,13 +51,16 @@ impl Snapshot for CountingView {
     }
 }
 
-fn source(env: &WorkerEnv) -> (Source, Arc<AtomicUsize>) {
+fn source(env: &WorkerEnv) -> (OutgoingSnapshot, Arc<AtomicUsize>) {
     let written = Arc::new(AtomicUsize::new(0));
     let view = CountingView(written.clone());
-    (Source::from_view(view, snapshot_at(9, 1), 1, CHUNK_BYTES, &env.workers).unwrap(), written)
+    (
+        OutgoingSnapshot::from_view(view, snapshot_at(9, 1), 1, CHUNK_BYTES, &env.workers).unwrap(),
+        written,
+    )
 }
 
-fn check_chunk(source: &mut Source, number: usize) {
+fn check_chunk(source: &mut OutgoingSnapshot, number: usize) {
     let offset = (number * CHUNK_BYTES) as u64;
     source.release_before(offset);
     let chunk = wait(source.chunk_at(offset)).unwrap();
@@ -71,7 +74,8 @@ fn chunks_are_contiguous_and_only_the_last_is_marked() {
     for bytes in [0, 1, 9, 10, 11, 35] {
         let view: Vec<u8> = (0..bytes).collect();
         let mut source =
-            Source::from_view(view.clone(), snapshot_at(9, 1), 1, 10, &env.workers).unwrap();
+            OutgoingSnapshot::from_view(view.clone(), snapshot_at(9, 1), 1, 10, &env.workers)
+                .unwrap();
         let mut received = Vec::new();
         for remaining in (0..bytes.div_ceil(10).max(1)).rev() {
             let chunk = wait(source.chunk_at(received.len() as u64)).unwrap();

@@ -15,10 +15,10 @@ const SILENCE_MAX: u64 = 3 * SECOND;
 const LARGE_TRANSFER: u64 = 2 * SECOND;
 
 #[derive(Default)]
-pub(crate) struct Links(BTreeMap<MemberId, Link>);
+pub(crate) struct RoundTrips(BTreeMap<MemberId, RoundTrip>);
 
 #[derive(Default)]
-struct Link {
+struct RoundTrip {
     round_trips: Samples,
     /// The latest round trip of this replica's pings.
     measured: u64,
@@ -31,7 +31,7 @@ struct Link {
     latency: Option<u64>,
 }
 
-impl Links {
+impl RoundTrips {
     /// Records a ping, and returns the round trip to report in it.
     pub(crate) fn record_ping(&mut self, now: u64, to: MemberId) -> u64 {
         let link = self.0.entry(to).or_default();
