@@ -151,11 +151,12 @@ fn uncommitted_proposal_times_out_as_unknown() {
 #[test]
 fn raised_election_timeout_at_most_doubles_default_deadlines() {
     let mut node = <Node>::scripted(SECOND);
-    let requests = [with_timeout(REQUEST_TIMEOUT), ProposeOptions::new()]
-        .map(|options| node.replica.propose_with("x".into(), options));
     let mut append = empty_append();
     append.header.timeout_estimate = 9 * SECOND;
     node.receive(Body::AppendEntries(append));
+    let requests = [with_timeout(REQUEST_TIMEOUT), ProposeOptions::new()]
+        .map(|options| node.replica.propose_with("x".into(), options));
+    node.advance(Duration::ZERO);
     for (seconds, have_expired) in [(4, [false, false]), (5, [true, false]), (1, [true, true])] {
         node.advance(seconds * SECOND);
         assert_eq!(requests.each_ref().map(Pending::is_ready), have_expired);
