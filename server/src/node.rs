@@ -68,7 +68,7 @@ impl Node {
     pub fn new(replica: Replica<Store>, max_request_bytes: usize, metrics: Arc<Metrics>) -> Self {
         let status = replica.status();
         Self {
-            cluster_id: status.cluster_id,
+            cluster_id: status.cluster_id.unwrap_or_default(),
             replica,
             max_request_bytes,
             metrics,

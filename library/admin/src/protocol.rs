@@ -32,8 +32,8 @@ pub(crate) enum Change {
 /// A summary of a replica's [`Status`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// The id of the cluster, or zero while the replica has none.
-    pub cluster: u64,
+    /// The id of the cluster, or `None` while the replica has none.
+    pub cluster: Option<u64>,
     pub id: ReplicaId,
     pub is_witness: bool,
     pub leader: Option<ReplicaId>,

@@ -37,7 +37,7 @@ impl NotReady {
         if is_shutting_down() {
             return Some(Self("the process is shutting down".into()));
         }
-        let is_starting = status.cluster_id == 0;
+        let is_starting = status.cluster_id.is_none();
         Self::of_wait(status).or(is_starting.then(|| Self("the replica is starting".into())))
     }
 }

@@ -224,7 +224,7 @@ impl LockedDirectory {
         let dir = dir.to_path_buf();
         let disk = env.disk.clone();
         let read = littleraft_wal::OfflineWal::read(disk, &dir, Options::default())?;
-        let Some(log) = read.filter(|log| log.identity().cluster != 0) else {
+        let Some(log) = read.filter(|log| log.identity().joined_cluster().is_some()) else {
             return Err(RecoverError::NoReplica { dir });
         };
         let identity = log.identity();

@@ -39,7 +39,7 @@ impl Maintenance for Witness {
     ) -> Result<Response<StatusResponse>, Status> {
         let status = self.status();
         let header = ResponseHeader {
-            cluster_id: self.replica.status().cluster_id,
+            cluster_id: self.replica.status().cluster_id.unwrap_or_default(),
             member_id: status.id.0,
             revision: 0,
             raft_term: status.term,

@@ -32,7 +32,7 @@ pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>
     })?;
     let flag = &args.member.initial_advertise_peer_urls;
     let (id, listed) = match inspect::identity(data_dir).ok().flatten() {
-        Some(identity) if identity.cluster != 0 => {
+        Some(identity) if identity.joined_cluster().is_some() => {
             let id = identity.replica;
             // Reading the log takes time, so avoid it if the flag has the original address.
             let from_log = || {

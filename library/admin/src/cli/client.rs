@@ -174,7 +174,7 @@ impl Client {
         let is_member = |Endpoint { report, .. }: &Endpoint| {
             // A replica that is joining has no cluster yet.
             let clusters = [report.cluster, self.report().cluster];
-            report.id == member.id && (clusters[0] == clusters[1] || clusters.contains(&0))
+            report.id == member.id && (clusters[0] == clusters[1] || clusters.contains(&None))
         };
         let endpoint = match self.endpoints.iter().find(|endpoint| is_member(endpoint)) {
             Some(endpoint) => endpoint.clone(),

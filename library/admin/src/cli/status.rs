@@ -20,7 +20,7 @@ pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> 
         rows.push(json!({"id": report.id, "health": report.problem}));
     }
     let columns = ["id", "address", "role", "term", "committed", "applied", "health"];
-    let cluster = format!("{:x}", report.cluster);
+    let cluster = report.cluster.map(|id| format!("{id:x}"));
     let json = json!({"cluster": cluster, "members": rows});
     output.print(json, table(&columns, &rows))?;
     let healthy = rows.iter().filter(|row| row["health"] == HEALTHY).count();

@@ -24,7 +24,7 @@ fn to_bytes(mut backup: impl Snapshot) -> Vec<u8> {
 fn backup_describes_its_file_and_replaces_an_earlier_one() {
     let hosts = Hosts::new();
     let [node] = hosts.cluster::<Store, 1>();
-    let cluster = format!("{:x}", node.status().cluster_id);
+    let cluster = format!("{:x}", node.status().cluster_id.unwrap());
     let text = hosts.run_at(&node, "backup file").text();
     assert_contains(&text, &format!("saved cluster {cluster} at index "));
     node.add(1);

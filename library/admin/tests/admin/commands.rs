@@ -33,7 +33,7 @@ fn status_finds_all_members_from_one_endpoint() {
     let nodes = hosts.cluster::<Counter, 3>();
     let (leader, follower) = pin_leader(&nodes);
     let status = hosts.healthy_status(follower, "--json").json();
-    let cluster = leader.status().cluster_id;
+    let cluster = leader.status().cluster_id.unwrap();
     assert_eq!(status["cluster"], format!("{cluster:x}"));
     assert_eq!(column(&status, "health"), ["ok"; 3]);
     assert_eq!(column(&status, "term"), [leader.status().term; 3]);

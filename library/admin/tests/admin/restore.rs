@@ -27,7 +27,7 @@ fn back_up_and_lose<M: App, const COUNT: usize>(hosts: &Hosts) -> u64 {
     nodes[0].add(TOTAL);
     hosts.run_at(&nodes[COUNT - 1], "backup file").text();
     nodes[0].add(1_000);
-    let cluster = nodes[0].status().cluster_id;
+    let cluster = nodes[0].status().cluster_id.unwrap();
     drop(nodes);
     (1..=COUNT as u64).for_each(|id| hosts.wipe(id));
     cluster
@@ -58,7 +58,7 @@ fn join<M: App>(hosts: &Hosts, id: u64) -> Builder<M> {
 fn grow_and_lose_first<M: App>(hosts: &Hosts, old: u64, settings: fn(&Hosts, u64) -> Builder<M>) {
     let first = Node::start(settings(hosts, 1));
     assert_eq!(first.total(), TOTAL);
-    let cluster = first.status().cluster_id;
+    let cluster = first.status().cluster_id.unwrap();
     assert_ne!(cluster, old);
     let [second, third] = [2, 3].map(|id| {
         let add = format!("member add {id}={}", address(id));
@@ -77,11 +77,12 @@ fn grow_and_lose_first<M: App>(hosts: &Hosts, old: u64, settings: fn(&Hosts, u64
         hosts.hub.cut(other, 1);
     }
     let first = Node::start(settings(hosts, 1));
-    let status = first.await_status(|status| status.joining.is_some() || status.cluster_id != 0);
-    assert_eq!(status.cluster_id, 0);
+    let status =
+        first.await_status(|status| status.joining.is_some() || status.cluster_id.is_some());
+    assert_eq!(status.cluster_id, None);
     hosts.hub.heal();
     settle([&first, &second, &third]);
-    assert_eq!(first.status().cluster_id, cluster);
+    assert_eq!(first.status().cluster_id, Some(cluster));
     assert_eq!(first.total(), TOTAL + 1);
 }
 
@@ -98,7 +99,7 @@ fn recover_one_member<M: App>(settings: fn(&Hosts, u64) -> Builder<M>) {
     let hosts = Hosts::new();
     let nodes = hosts.cluster::<M, 3>();
     nodes[0].add(TOTAL);
-    let old = nodes[0].status().cluster_id;
+    let old = nodes[0].status().cluster_id.unwrap();
     drop(nodes);
     (2..=3).for_each(|id| hosts.wipe(id));
     let outcome = hosts.run("recover --data-dir 1/data --accept-data-loss");
@@ -146,8 +147,8 @@ fn every_member_is_restored() {
     for (node, restored) in nodes.iter().zip(restored) {
         let status = node.status();
         assert_eq!(node.total(), TOTAL);
-        assert_ne!(status.cluster_id, old);
-        assert_eq!(restored["cluster"], format!("{:x}", status.cluster_id));
+        assert_ne!(status.cluster_id, Some(old));
+        assert_eq!(restored["cluster"], format!("{:x}", status.cluster_id.unwrap()));
         assert_eq!(restored["id"], status.id.0);
     }
 }
@@ -161,7 +162,7 @@ fn sole_members_of_one_backup_get_different_clusters() {
     let second = hosts.run(&(restore(1, 1) + " --json")).json();
     assert_ne!(first["cluster"], second["cluster"]);
     let [node] = hosts.cluster::<Counter, 1>();
-    assert_eq!(second["cluster"], format!("{:x}", node.status().cluster_id));
+    assert_eq!(second["cluster"], format!("{:x}", node.status().cluster_id.unwrap()));
 }
 
 #[test]
@@ -291,7 +292,7 @@ fn interrupted_restore_prevents_the_start_until_it_is_repeated() {
 fn recover_changes_nothing_without_consent() {
     let hosts = Hosts::new();
     let nodes = hosts.cluster::<Counter, 2>();
-    let old = format!("{:x}", nodes[0].status().cluster_id);
+    let old = format!("{:x}", nodes[0].status().cluster_id.unwrap());
     let accept = "recover --data-dir 1/data --accept-data-loss --json";
     hosts.run(accept).assert_fails("in use");
     drop(nodes);

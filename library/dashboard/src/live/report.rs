@@ -17,8 +17,8 @@ pub struct Report {
     pub run: u64,
     /// The timestamp, in microseconds. An integer survives the JSON encoding unchanged.
     pub micros: u64,
-    /// The cluster ID, or 0 if the replica has no cluster yet.
-    pub cluster: u64,
+    /// The cluster ID, or `None` if the replica has no cluster yet.
+    pub cluster: Option<u64>,
     pub replica: Replica,
     /// The membership, by ID.
     pub members: BTreeMap<String, MemberRole>,

@@ -18,8 +18,8 @@ use crate::state_machine::replicated::digests::DigestMismatch;
 pub struct Status {
     /// The id of the replica.
     pub id: ReplicaId,
-    /// The id of the cluster, or zero while the replica has none.
-    pub cluster_id: u64,
+    /// The id of the cluster, or `None` while the replica has none.
+    pub cluster_id: Option<u64>,
     /// The hash of the cluster's token.
     #[serde(skip)]
     pub(super) token_hash: u64,
@@ -163,7 +163,7 @@ impl Status {
     pub(super) fn new(id: ReplicaId, timing: Timing) -> Self {
         Self {
             id,
-            cluster_id: 0,
+            cluster_id: None,
             token_hash: 0,
             settings_hash: 0,
             is_voter: false,
@@ -215,7 +215,7 @@ impl Status {
             version: self.members_version,
             members: self.members.to_vec(),
             timing: self.cluster_timing,
-            cluster: self.cluster_id,
+            cluster: self.cluster_id.unwrap_or_default(),
             token_hash: self.token_hash,
             settings_hash: self.settings_hash,
         }

@@ -17,7 +17,7 @@ fn bootstrap_waits_for_all_initial_members() {
         let proposed = majority[1].propose(FIRST.into());
         for replica in &majority {
             await_joining(replica, &JoinError::MissingMembers(vec![3.into()]));
-            assert_eq!(replica.status().cluster_id, 0);
+            assert_eq!(replica.status().cluster_id, None);
             assert!(!replica.started().is_ready());
         }
 
@@ -104,7 +104,7 @@ fn wiped_majority_does_not_bootstrap_again() {
     let _third = hosts.start(hosts.initial(3, 3));
     for replica in &wiped {
         await_joining(replica, &JoinError::ExistingCluster(hosts.address(3).into()));
-        assert_eq!(replica.status().cluster_id, 0);
+        assert_eq!(replica.status().cluster_id, None);
     }
     hosts.assert_data_is_kept(3);
 }

@@ -101,7 +101,7 @@ fn initialize_with_a_new_id_starts_no_second_cluster() {
     let members = [(4, 1), (2, 2), (3, 3)].map(|(id, host)| (id, hosts.address(host)));
     let initialized = fourth.initialize(members);
     await_rejection(&fourth, &JoinRejection::AddressOf(1.into()));
-    assert_eq!(fourth.status().cluster_id, 0);
+    assert_eq!(fourth.status().cluster_id, None);
 
     // The remedy that the rejection names.
     wait(second.change_members(MemberChange::new().replace(1, 4, hosts.address(1)))).unwrap();
@@ -134,7 +134,7 @@ fn stop_during_a_bootstrap_needs_no_second_initialize() {
     let founder = hosts.idle(1).cluster(Filter::new(hosts.hub().transport(1), accepts_nobody));
     let replicas = [founder, hosts.idle(2), hosts.idle(3)].map(|builder| hosts.start(builder));
     wait(replicas[0].initialize(hosts.members(3))).unwrap();
-    assert_eq!(replicas[1].status().cluster_id, 0);
+    assert_eq!(replicas[1].status().cluster_id, None);
     stop(replicas);
 
     let replicas = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));

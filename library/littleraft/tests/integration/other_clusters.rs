@@ -49,7 +49,7 @@ fn idle_replica_that_names_members_ignores_other_clusters() {
     hosts.wipe(3);
     let third = hosts.start(hosts.idle(3).members([(4, hosts.address(4))]));
     hosts.await_report(3, "ignoring cluster");
-    assert_eq!(third.status().cluster_id, 0);
+    assert_eq!(third.status().cluster_id, None);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn cluster_with_the_same_settings_blocks_a_bootstrap_until_it_stops() {
     hosts.await_report(1, "same settings is running at host-4");
     let _others = [2, 3].map(|id| hosts.start(hosts.initial(id, 3)));
     hosts.await_report(3, "same settings is running at host-4");
-    assert_eq!(first.status().cluster_id, 0);
+    assert_eq!(first.status().cluster_id, None);
     stop([fourth]);
     assert!(commands(&first).is_empty());
 }
@@ -123,7 +123,7 @@ fn cluster_with_the_same_settings_blocks_a_bootstrap_until_it_stops() {
 fn replica_refuses_to_start_with_another_cluster_id() {
     let hosts = Hosts::new();
     let [first, _second] = cluster_without_third(&hosts);
-    let cluster_id = first.status().cluster_id;
+    let cluster_id = first.status().cluster_id.unwrap();
     let third = |id| hosts.initial(3, 3).config(test_config(|config| config.cluster_id = Some(id)));
     assert_refuses_to_start(third(!cluster_id), "update `cluster_id` after `recover`");
     hosts.corrupt_log(3);

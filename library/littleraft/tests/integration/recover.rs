@@ -59,7 +59,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
         let command = acknowledged[number].clone();
         wait(cluster[0].propose(command.into())).expect("proposal should succeed");
     }
-    let old_cluster = cluster[0].status().cluster_id;
+    let old_cluster = cluster[0].status().cluster_id.unwrap();
     until("the survivor has all commands", || read_commands(&cluster[0]).len() == 70);
     stop(cluster);
 
@@ -87,7 +87,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     // cluster.
     let first = start(&hosts, 1);
     await_leadership(&first);
-    assert_eq!(first.status().cluster_id, recovered.cluster);
+    assert_eq!(first.status().cluster_id, Some(recovered.cluster));
     assert_eq!(read_commands(&first), acknowledged);
     assert_eq!(voters(&first), [1]);
     assert!(first.status().term > survivor.term);

@@ -45,7 +45,7 @@ fn restored_state_reaches_initial_and_new_members() {
     let replicas = [first, second, start(&hosts, 3)];
     assert_eq!(wait(replicas[0].propose(1)), Ok(RESTORED + 1));
     assert_eq!(replicas.each_ref().map(total), [RESTORED + 1; 3]);
-    assert_eq!(replicas[2].status().cluster_id, clusters[0]);
+    assert_eq!(replicas[2].status().cluster_id, Some(clusters[0]));
 
     // The log starts after the restored state, so a new member must receive a snapshot.
     let fourth = hosts.start_store(with_token(hosts.idle(4), TOKEN));
@@ -72,7 +72,7 @@ fn restored_founder_sends_the_backup_to_empty_members() {
     let cluster = restore(&hosts, 1, 3, "backup");
     let replicas = [start(&hosts, 1), second, third];
     assert_eq!(replicas.each_ref().map(total), [RESTORED; 3]);
-    assert_eq!(replicas.map(|replica| replica.status().cluster_id), [cluster; 3]);
+    assert_eq!(replicas.map(|replica| replica.status().cluster_id), [Some(cluster); 3]);
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn application_delivers_to_the_inbox_even_after_a_stop() {
     let inbox = third.inbox();
     let peer = hosts.address(1);
     inbox.deliver(Message {
-        cluster: third.status().cluster_id,
+        cluster: third.status().cluster_id.unwrap(),
         from: MemberId::new(1, 1),
         to: MemberId::new(3, 3),
         process: 1,

@@ -17,8 +17,8 @@ pub struct ClusterState {
     latest: BTreeMap<String, Latest>,
     /// The events since the last frame.
     events: Vec<PageEvent>,
-    /// The cluster of this process's replica, or 0 if it is unknown.
-    own_cluster: u64,
+    /// The cluster of this process's replica, or `None` if it is unknown.
+    own_cluster: Option<u64>,
     has_own_replica_stopped: bool,
 }
 
@@ -55,10 +55,10 @@ impl ClusterState {
 
     /// Ignores the replicas of other clusters from now on. A wrong URL could otherwise mix two
     /// clusters, whose IDs may be the same.
-    pub fn set_own_cluster(&mut self, cluster: u64) {
-        if cluster != 0 {
+    pub fn set_own_cluster(&mut self, cluster: Option<u64>) {
+        if cluster.is_some() {
             self.own_cluster = cluster;
-            let is_own = |latest: &Latest| [0, cluster].contains(&latest.report.cluster);
+            let is_own = |latest: &Latest| [None, cluster].contains(&latest.report.cluster);
             self.latest.retain(|_, latest| is_own(latest));
         }
     }
@@ -68,7 +68,7 @@ impl ClusterState {
             self.set_own_cluster(report.cluster);
         }
         let is_foreign =
-            self.own_cluster != 0 && report.cluster != 0 && report.cluster != self.own_cluster;
+            self.own_cluster.zip(report.cluster).is_some_and(|(own, other)| own != other);
         let is_repeated = self.latest.get(&report.replica.id).is_some_and(|latest| {
             latest.report.run == report.run && latest.report.micros >= report.micros
         });
@@ -181,7 +181,7 @@ mod tests {
         let mut report = Report {
             run,
             micros,
-            cluster: 7,
+            cluster: Some(7),
             members: ["1", "2", "3"].map(voter).into(),
             events: vec![PageEvent::default()],
             ..Report::default()
@@ -231,7 +231,7 @@ mod tests {
     fn replica_of_another_cluster_is_ignored() {
         let mut cluster = ClusterState::default();
         let mut foreign = report("2", 1, 2);
-        foreign.cluster = 8;
+        foreign.cluster = Some(8);
         cluster.update(peer(Some(foreign.clone())));
         cluster.update(own(report("1", 1, 1)));
         foreign.micros += 1;

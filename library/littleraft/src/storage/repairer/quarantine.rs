@@ -41,7 +41,7 @@ impl Repairer {
         if old.hard_state.diverged_at.is_some() {
             return Err(RepairError::LastCopy);
         }
-        let joined = old.identity.filter(|stored| stored.cluster != 0);
+        let joined = old.identity.filter(|stored| stored.joined_cluster().is_some());
         let is_current = |file: &MemberFile| {
             let expected = (file.identity.cluster, file.identity.replica);
             file.identity.replica == id
