@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use crate::figure2::server::ServerState;
 use crate::random::Random;
-use crate::{Instant, Outputs, Raft, extensions, thesis};
+use crate::{ClusterTime, Instant, Outputs, Raft, extensions, thesis};
 
 impl Raft {
     /// Hashes the replica's entire state except the random number generator and the measured
@@ -28,7 +28,7 @@ impl Raft {
 
 fn normalize(raft: &mut Raft, origin: Origin) {
     let server = &mut raft.server;
-    server.wall_time = 0;
+    server.cluster_time = ClusterTime::ZERO;
     server.random = Random(0);
     server.out = Outputs::default();
     origin.shift(&mut server.election_timer.deadline);

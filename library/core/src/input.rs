@@ -9,18 +9,18 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::{
-    Codec, Entry, EntryKind, HardState, LeaderQuery, LogId, Member, MemberId, Message, ReplicaId,
-    Role, SnapshotMeta, Timing, codec,
+    ClusterTime, Codec, Entry, EntryKind, HardState, Instant, LeaderQuery, LogId, Member, MemberId,
+    Message, ReplicaId, Role, SnapshotMeta, Timing, codec,
 };
 
-/// The current time, in nanoseconds.
+/// The current time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Now {
     /// A monotonic clock with an arbitrary origin. All decisions are based on this clock.
-    pub monotonic: u64,
-    /// The timestamp for new entries, measured from the Unix epoch. It may come from a wall clock
-    /// or from a clock that never jumps. The value does not affect the algorithm's decisions.
-    pub wall: u64,
+    pub monotonic: Instant,
+    /// The timestamp for new entries. It may come from a wall clock or from a clock that never
+    /// jumps. The value does not affect the algorithm's decisions.
+    pub cluster: ClusterTime,
 }
 
 /// An input to [`Raft::step`](crate::Raft::step).

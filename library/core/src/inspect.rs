@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
-use crate::{Config, Index, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
+use crate::{Config, Index, Instant, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -16,9 +16,8 @@ pub struct Follower {
     pub process: Option<u64>,
     /// The highest index known to be replicated on the follower.
     pub match_index: u64,
-    /// The time at which `match_index` last advanced or the follower reconnected, on the monotonic
-    /// clock.
-    pub progress_at: u64,
+    /// The time at which `match_index` last advanced or the follower reconnected.
+    pub progress_at: Instant,
     /// The minimum index of the snapshot that the follower needs, if it needs one.
     pub needs_snapshot: Option<u64>,
     /// The number of bytes that the follower has stored of that snapshot.
@@ -26,7 +25,7 @@ pub struct Follower {
     /// Whether the follower lacks entries, and has made no progress for five election timeouts.
     pub is_stalled: bool,
     /// When the oldest data in flight would arrive at the lowest supported bandwidth.
-    pub transfer_until: u64,
+    pub transfer_until: Instant,
     /// The follower's effective election timeout.
     pub election_timeout: Duration,
 }
@@ -129,14 +128,14 @@ impl Raft {
         votes(server.log.membership_at(server.commit_index)) && votes(server.membership())
     }
 
-    /// Returns the time of the last contact with the cluster, on the monotonic clock.
+    /// Returns the time of the last contact with the cluster.
     ///
     /// On a follower, this is the arrival time of the last message from the leader. On the leader,
     /// it is the send time of the latest requests that a quorum has acknowledged; the leader
     /// updates the value at each heartbeat. If there has been no contact yet, the result is the
     /// time at which the replica started or was elected.
-    pub fn last_contact(&self) -> u64 {
-        self.server.last_contact.as_nanos()
+    pub fn last_contact(&self) -> Instant {
+        self.server.last_contact
     }
 
     /// Returns the followers that have responded within the last election timeout. The result is
@@ -152,12 +151,12 @@ impl Raft {
             id,
             process: peer.acknowledged.process(),
             match_index: peer.match_index.0,
-            progress_at: peer.link.progress_at().as_nanos(),
+            progress_at: peer.link.progress_at(),
             needs_snapshot: peer.pipeline.needs_snapshot(&self.server).map(|index| index.0),
             snapshot_bytes: peer.pipeline.snapshot_bytes(),
             is_stalled: peer.match_index < self.server.log.last_index()
                 && peer.link.is_stalled(&self.server),
-            transfer_until: peer.link.transfer_until().as_nanos(),
+            transfer_until: peer.link.transfer_until(),
             election_timeout: peer.link.timeout(&self.server),
         })
     }

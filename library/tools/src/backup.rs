@@ -10,7 +10,7 @@ use littleraft::Replica;
 use littleraft::error::ReadError;
 use littleraft::internal::read_with;
 use littleraft::raw::{ExportedSnapshot, Kind, RawStateMachine, Snapshot, Stager};
-use littleraft_core::{LogId, ReplicaId};
+use littleraft_core::{ClusterTime, LogId, ReplicaId};
 
 use crate::error::RecoverError;
 use crate::restore::{Restoration, restore_view};
@@ -63,7 +63,7 @@ impl<V: Snapshot> Snapshot for NewBackup<V> {
 pub struct Backup {
     header: Header,
     /// The time of the state, in nanoseconds since the Unix epoch.
-    time: u64,
+    time: ClusterTime,
 }
 
 impl Backup {

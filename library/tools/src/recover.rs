@@ -9,9 +9,10 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
-use littleraft::internal::{Host, RealHost, newest_membership};
+use littleraft::internal::{Host, RealHost, newest_membership, to_cluster_time};
 use littleraft::raw::DurableStateMachine;
 use littleraft_core::{
     Codec, Entry, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, Restored,
@@ -169,8 +170,8 @@ pub fn recover_cluster(
 pub struct RecoveryEnv {
     /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,
-    /// The current time, in nanoseconds since the Unix epoch.
-    pub wall: u64,
+    /// The current time.
+    pub wall: SystemTime,
     /// A random number for the id of the new cluster or data directory.
     pub random: u64,
 }
@@ -341,7 +342,7 @@ impl LockedDirectory {
     fn recovery_write(&self, membership: &Membership, recovery: &Recovery) -> Write {
         let term = self.survivor.term + 1;
         let newest = self.restored.tail.last().map_or(0, |entry| entry.time);
-        let time = newest.max(self.env.wall);
+        let time = newest.max(to_cluster_time(self.env.wall).as_nanos());
         let first = LogId::new(self.survivor.last.index + 1, term);
         let payload = membership.to_bytes();
         let mut entries = vec![entry(first, EntryKind::Membership, time, payload)];

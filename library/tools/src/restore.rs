@@ -15,8 +15,8 @@ use littleraft::internal::{
 };
 use littleraft::raw::{LibraryState, Snapshot, Stager};
 use littleraft_core::{
-    Codec, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, SnapshotMeta,
-    Write,
+    ClusterTime, Codec, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId,
+    SnapshotMeta, Write,
 };
 use littleraft_wal::Options;
 
@@ -36,7 +36,7 @@ pub struct Restoration {
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
     /// The time of the restored state, in nanoseconds since the Unix epoch.
-    pub(crate) time: u64,
+    pub(crate) time: ClusterTime,
     /// The position after which the log begins.
     pub(crate) begin: LogId,
 }
@@ -57,7 +57,7 @@ impl Restoration {
             state: state.to_string(),
             first_command: None,
             cluster_id: None,
-            time: 0,
+            time: ClusterTime::ZERO,
             begin: BEGIN,
         }
     }

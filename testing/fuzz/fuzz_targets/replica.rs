@@ -5,14 +5,15 @@
 #![no_main]
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use arbitrary::Arbitrary;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use littleraft_core::message::{Body, Content, InstallSnapshot};
 use littleraft_core::{
-    Change, Codec, Config, Identity, Input, LogId, Member, Membership, Message, Now, Outputs,
-    Proposal, Raft, ReplicaId, Restored, SnapshotMeta,
+    Change, ClusterTime, Codec, Config, Identity, Input, LogId, Member, Membership, Message, Now,
+    Outputs, Proposal, Raft, ReplicaId, Restored, SnapshotMeta,
 };
 use littleraft_fuzz::{Corruption, Decoded};
 
@@ -84,12 +85,12 @@ impl Cluster {
                 self.replace_body(snapshot(LogId::new(index.into(), term.into())));
             }
             Event::Elapse { replica, ticks } => {
-                let nanos = u64::from(ticks) * TICK_NANOS;
-                self.now.monotonic += nanos;
-                self.now.wall = self.now.wall.saturating_add(nanos);
+                let elapsed = Duration::from_nanos(u64::from(ticks) * TICK_NANOS);
+                self.now.monotonic = self.now.monotonic + elapsed;
+                self.now.cluster = self.now.cluster + elapsed;
                 self.step(replica.into(), Input::Wake);
             }
-            Event::SetWallClock(nanos) => self.now.wall = nanos,
+            Event::SetWallClock(nanos) => self.now.cluster = ClusterTime::from_nanos(nanos),
             Event::Request { replica, request } => {
                 if let Some(input) = request.into_input() {
                     self.step(replica.into(), input);

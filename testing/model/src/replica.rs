@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Apply, Change, Config, Entry, Identity, Input, Leases, MemberId, Membership, Message, Now,
-    Raft, ReplicaId, SnapshotMeta, Timing, Write,
+    Apply, Change, Config, Entry, Identity, Input, Instant, Leases, MemberId, Membership, Message,
+    Now, Raft, ReplicaId, SnapshotMeta, Timing, Write,
 };
 
 use crate::disk::Disk;
@@ -210,7 +210,7 @@ impl Replica {
     /// Returns the time until the replica's deadline, in nanoseconds.
     pub(crate) fn nanos_until_deadline(&self) -> u64 {
         let deadline = self.raft.deadline();
-        deadline.map_or(u64::MAX, |at| at.saturating_sub(self.clock))
+        deadline.map_or(u64::MAX, |at| at.as_nanos().saturating_sub(self.clock))
     }
 
     /// Advances the clock and returns the new fingerprint.
@@ -302,5 +302,5 @@ impl Replica {
 }
 
 fn at(clock: u64) -> Now {
-    Now { monotonic: clock, wall: 0 }
+    Now { monotonic: Instant::from_nanos(clock), ..Now::default() }
 }

@@ -89,7 +89,7 @@ impl World {
                 world.elect(leader, &ids);
                 world.settle();
                 let host = world.host(leader);
-                host.clock = host.raft().deadline().unwrap();
+                host.clock = host.raft().deadline().unwrap().as_nanos();
                 world.step(leader, Input::Wake);
                 world.settle();
             });

@@ -224,7 +224,7 @@ impl World {
             "advance" => self.advance(&words),
             "due" => {
                 let host = self.host(id(1));
-                host.clock = host.clock.max(host.raft().deadline().unwrap());
+                host.clock = host.clock.max(host.raft().deadline().unwrap().as_nanos());
                 self.step(id(1), Input::Wake);
             }
             "timeout" => self.time_out(id(1)),
@@ -432,7 +432,8 @@ impl World {
     /// Wakes a replica at its next deadline, but no sooner than in `nanos`.
     fn wake_after(&mut self, id: u64, nanos: u64) {
         let host = self.host(id);
-        host.clock = (host.clock + nanos).max(host.raft().deadline().unwrap_or(0));
+        host.clock =
+            (host.clock + nanos).max(host.raft().deadline().unwrap_or_default().as_nanos());
         self.step(id, Input::Wake);
     }
 
@@ -460,7 +461,7 @@ impl World {
             let until = |id: &u64| {
                 let host = &self.hosts[id];
                 let deadline = host.raft.as_ref().and_then(|raft| raft.deadline());
-                deadline.map_or(remaining + 1, |deadline| deadline.saturating_sub(host.clock))
+                deadline.map_or(remaining + 1, |at| at.as_nanos().saturating_sub(host.clock))
             };
             let next = ids.iter().map(|id| (until(id), *id)).min();
             let (wait, first) = next.expect("cluster should not be empty");

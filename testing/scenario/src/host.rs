@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use littleraft_core::message::{Body, Content, InstallSnapshot};
 use littleraft_core::{
-    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, MemberId, Membership,
-    Message, Now, Outputs, Raft, Restored, SnapshotMeta, State, Write,
+    ClusterTime, Config, Entry, EntryKind, Follower, HardState, Input, Instant, LeaderQuery, LogId,
+    MemberId, Membership, Message, Now, Outputs, Raft, Restored, SnapshotMeta, State, Write,
 };
 
 /// The durable state.
@@ -178,7 +178,10 @@ impl Host {
     }
 
     pub fn now(&self) -> Now {
-        Now { monotonic: self.clock, wall: 1_000_000_000 + self.clock }
+        Now {
+            monotonic: Instant::from_nanos(self.clock),
+            cluster: ClusterTime::from_nanos(1_000_000_000 + self.clock),
+        }
     }
 
     pub fn raft(&self) -> &Raft {

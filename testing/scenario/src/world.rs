@@ -379,7 +379,7 @@ impl World {
         // The candidate may first have to discover the current term from a rejection.
         for _ in 0..3 {
             let host = self.host(id);
-            host.clock = host.clock.max(host.raft().deadline().unwrap());
+            host.clock = host.clock.max(host.raft().deadline().unwrap().as_nanos());
             self.step(id, Input::Wake);
             while self.hosts[&id].raft().state() != State::Leader
                 && (self.deliver_all(involves_voters)

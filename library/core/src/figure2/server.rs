@@ -41,9 +41,9 @@ use crate::thesis::reads::Reads;
 use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, HardState, IgnoreReason, Index, Instant, MemberId, Membership, Message, Now, Outputs,
-    ProposalNumber, Raft, RaftEvent, Rejection, ReplicaId, Restored, RpcId, Term, VoteRejection,
-    Write, WriteId,
+    ClusterTime, Config, HardState, IgnoreReason, Index, Instant, MemberId, Membership, Message,
+    Now, Outputs, ProposalNumber, Raft, RaftEvent, Rejection, ReplicaId, Restored, RpcId, Term,
+    VoteRejection, Write, WriteId,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -90,7 +90,7 @@ pub(crate) struct Server {
     pub(crate) config: Config,
     pub(crate) now: Instant,
     /// The timestamp for new entries, which affects no decision.
-    pub(crate) wall_time: u64,
+    pub(crate) cluster_time: ClusterTime,
     pub(crate) random: Random,
     pub(crate) disk: Disk,
     /// The id of the most recent request. It starts at a random value, so that replies to an
@@ -233,7 +233,7 @@ impl Server {
     pub(crate) fn new(config: Config, restored: Restored, now: Now) -> Self {
         let hard_state = restored.hard_state;
         let log = Log::new(restored);
-        let started_at = Instant::from_nanos(now.monotonic);
+        let started_at = now.monotonic;
         // The paper restarts `commit_index` and `last_applied` at zero. A snapshot and the stored
         // commit index let them start later.
         let snapshot = log.base_index();
@@ -249,7 +249,7 @@ impl Server {
             election_timer: Timer::default(),
             heartbeat_timer: Timer::default(),
             now: started_at,
-            wall_time: now.wall,
+            cluster_time: now.cluster,
             random: Random::new(&config),
             disk: Disk::default(),
             last_rpc_id: RpcId(config.first_rpc_id()),

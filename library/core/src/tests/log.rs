@@ -5,7 +5,9 @@ use bytes::Bytes;
 
 use crate::log::Log;
 use crate::random::Random;
-use crate::{Codec, Entry, EntryKind, Index, LogId, Membership, Restored, SnapshotMeta, WriteId};
+use crate::{
+    ClusterTime, Codec, Entry, EntryKind, Index, LogId, Membership, Restored, SnapshotMeta, WriteId,
+};
 
 fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     Entry {
@@ -318,9 +320,9 @@ fn latest_timestamp_survives_eviction() {
     log.take_unwritten(WriteId(1));
     log.record_synced(WriteId(1));
     log.shrink_cache(0, Index(1));
-    assert_eq!((log.cached_from().0, log.next_time(0)), (2, 7));
+    assert_eq!((log.cached_from().0, log.next_time(ClusterTime::ZERO)), (2, 7));
     log.begin_after(&base_at(1, 1));
-    assert_eq!(log.next_time(0), 7);
+    assert_eq!(log.next_time(ClusterTime::ZERO), 7);
 }
 
 #[test]

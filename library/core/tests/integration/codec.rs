@@ -10,9 +10,9 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Index, Instant,
-    LogId, Member, MemberId, Membership, Message, Proposal, ReadRound, Rejection, Replacement,
-    ReplicaId, Role, RpcId, SnapshotMeta, Timing,
+    Change, ChangeError, ClusterTime, Codec, DecodeError, Entry, EntryKind, HardState, Identity,
+    Index, Instant, LogId, Member, MemberId, Membership, Message, Proposal, ReadRound, Rejection,
+    Replacement, ReplicaId, Role, RpcId, SnapshotMeta, Timing,
 };
 
 /// A generator of random values of all types.
@@ -212,8 +212,8 @@ impl Generator {
             is_caught_up: self.flag(),
             settings_hash: self.number(),
             address_hashes: vec![self.number()],
-            sent: self.number(),
-            round_trip: self.number(),
+            sent: Instant::from_nanos(self.number()),
+            round_trip: Duration::from_nanos(self.number()),
             latency: self.maybe(Self::number),
         })
     }
@@ -263,7 +263,7 @@ impl Generator {
                 prev_log: self.position(),
                 leader_commit: Index(self.number()),
                 compact_to: Index(self.number()),
-                time: self.number(),
+                time: ClusterTime::from_nanos(self.number()),
                 acknowledged: self.maybe(Self::number).map(Index),
                 entries: self.list(Self::entry).into(),
             }),
@@ -503,7 +503,7 @@ fn message_encoding_is_stable() {
             prev_log: LogId::new(4, 1),
             leader_commit: Index(3),
             compact_to: Index(2),
-            time: 0,
+            time: ClusterTime::ZERO,
             acknowledged: None,
             entries: [golden_entry()].into(),
         }),

@@ -10,8 +10,9 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Codec, Entry, EntryKind, Fetch, Index, Input, Instant, LogId, Membership, Message, Now,
-    Proposal, Raft, ReadRound, Rejection, ReplicaId, Restored, RpcId, SnapshotMeta, State, Timing,
+    ClusterTime, Codec, Entry, EntryKind, Fetch, Index, Input, Instant, LogId, Membership, Message,
+    Now, Proposal, Raft, ReadRound, Rejection, ReplicaId, Restored, RpcId, SnapshotMeta, State,
+    Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -41,7 +42,7 @@ impl TestReplica {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic: self.now, wall: 5 }
+        Now { monotonic: Instant::from_nanos(self.now), cluster: ClusterTime::from_nanos(5) }
     }
 
     fn step(&mut self, input: Input) {
@@ -132,7 +133,7 @@ fn append_and_commit(prev_log: LogId, entries: Vec<Entry>, leader_commit: u64) -
         prev_log,
         leader_commit: Index(leader_commit),
         compact_to: Index::ZERO,
-        time: 0,
+        time: ClusterTime::ZERO,
         acknowledged: None,
         entries: entries.into(),
     })
@@ -263,7 +264,7 @@ fn invalid_membership_is_not_appended() {
         replica.receive(2, 5, append(LogId::new(3, 5), vec![entry]));
         assert_eq!(replica.raft.last(), LogId::new(3, 5));
         assert_ne!(replica.raft.membership(), &invalid);
-        assert!(replica.raft.deadline().unwrap() < 10 * SECOND);
+        assert!(replica.raft.deadline().unwrap().as_nanos() < 10 * SECOND);
     }
 }
 
@@ -335,7 +336,7 @@ impl Generator {
                     prev_log,
                     leader_commit: Index(self.number(last)),
                     compact_to: Index(self.number(last)),
-                    time: 0,
+                    time: ClusterTime::ZERO,
                     acknowledged: (self.below(4) == 0).then(|| self.number(last)).map(Index),
                     entries: (0..self.below(3))
                         .map(|offset| entry(next_index.wrapping_add(offset), term))

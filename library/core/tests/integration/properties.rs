@@ -11,8 +11,8 @@ use littleraft_core::message::{
     RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
-    Apply, Config, Entry, EntryKind, HardState, Index, Input, Instant, Leases, LogId, Message, Now,
-    Outputs, Proposal, Raft, Rejection, Restored, RpcId, SnapshotMeta, State, Timing,
+    Apply, ClusterTime, Config, Entry, EntryKind, HardState, Index, Input, Instant, Leases, LogId,
+    Message, Now, Outputs, Proposal, Raft, Rejection, Restored, RpcId, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -57,8 +57,8 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
     Raft::new(config, restored, now).expect("timeouts should be valid")
 }
 
-fn at(monotonic: u64) -> Now {
-    Now { monotonic, wall: 5 }
+fn at(nanos: u64) -> Now {
+    Now { monotonic: Instant::from_nanos(nanos), cluster: ClusterTime::from_nanos(5) }
 }
 
 /// Completes writes and applies entries immediately until the replica is idle. Returns the messages
@@ -113,7 +113,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
 /// round trips.
 fn rounds_to_converge(leader: &[u64], follower: &[u64]) -> usize {
     let mut first = replica(1, leader, at(0));
-    let now = at(first.deadline().unwrap());
+    let now = at(first.deadline().unwrap().as_nanos());
     let second = replica(2, follower, now);
     let messages = elect(&mut first, now);
     converge(first, second, messages, now)
@@ -180,7 +180,7 @@ fn stale_rejection_never_lowers_match_index() {
     // Each message has one entry, so many messages are in flight when the rejections arrive.
     let config = Config { max_message_bytes: 1, ..config(1) };
     let mut first = replica_of(config, &leader, at(0));
-    let now = at(first.deadline().unwrap());
+    let now = at(first.deadline().unwrap().as_nanos());
     let mut second = replica(2, &follower, now);
     let mut in_flight = elect(&mut first, now);
     let mut rejections = Vec::new();
@@ -285,7 +285,7 @@ fn positions_order_by_term_then_index() {
 fn busy_leader(shift: u64) -> Raft {
     let mut raft = replica(1, &[1, 1], at(shift));
     // The random election timeout does not depend on the current time.
-    let now = at(raft.deadline().unwrap());
+    let now = at(raft.deadline().unwrap().as_nanos());
     elect(&mut raft, now);
     // The first heartbeat is due immediately.
     raft.step(now, Input::Wake);
@@ -346,7 +346,7 @@ fn fingerprints_differ_for_states_that_behave_differently() {
 fn early_wake_has_no_effect() {
     let mut raft = busy_leader(1000);
     let before = fingerprint(&raft);
-    let deadline = raft.deadline().unwrap();
+    let deadline = raft.deadline().unwrap().as_nanos();
     let now = deadline - 1;
     for _ in 0..3 {
         raft.step(at(1000), Input::Wake);
@@ -355,14 +355,14 @@ fn early_wake_has_no_effect() {
     assert_eq!(fingerprint(&raft), before);
     raft.step(at(now), Input::Wake);
     assert_eq!(raft.outputs(at(now)), Outputs::default());
-    assert_eq!(raft.deadline().unwrap(), deadline);
+    assert_eq!(raft.deadline().unwrap().as_nanos(), deadline);
 }
 
 /// If the state machine is slow, the remaining entries stay in the log instead of being queued.
 #[test]
 fn pending_apply_batches_are_bounded() {
     let mut raft = replica(1, &[1], at(0));
-    let now = at(raft.deadline().unwrap());
+    let now = at(raft.deadline().unwrap().as_nanos());
     let mut waiting = elect(&mut raft, now);
     let mut ends = Vec::new();
     for number in 1..=50 {
@@ -425,8 +425,8 @@ fn election_timeouts_differ_by_replica_process_and_round() {
         let mut raft = Raft::new(config, restored, at(0)).expect("timeouts should be valid");
         let mut now = 0;
         for _ in 0..4 {
-            waits.insert(raft.deadline().unwrap() - now);
-            now = raft.deadline().unwrap();
+            waits.insert(raft.deadline().unwrap().as_nanos() - now);
+            now = raft.deadline().unwrap().as_nanos();
             raft.step(at(now), Input::Wake);
             raft.outputs(at(now));
         }
@@ -440,9 +440,9 @@ fn election_timeouts_differ_by_replica_process_and_round() {
 fn election_timeout_doubles_without_a_leader() {
     let mut raft = replica(1, &[1], at(0));
     let mut now = at(0);
-    let timeout = Timing::default().election.as_nanos() as u64;
+    let timeout = Timing::default().election;
     for (term, times) in [(2, 1), (3, 2), (4, 4), (5, 4), (6, 4)] {
-        now.monotonic += 1;
+        now.monotonic = now.monotonic + Duration::from_nanos(1);
         let vote = RequestVote {
             rpc_id: RpcId(term),
             kind: VoteKind::Vote,
@@ -453,14 +453,14 @@ fn election_timeout_doubles_without_a_leader() {
         raft.step(now, Input::Message(message(2, term, Body::RequestVote(vote)).into()));
         let wait = raft.deadline().unwrap() - now.monotonic;
         let range = times * timeout..2 * times * timeout;
-        assert!(range.contains(&wait), "{wait} in term {term}");
+        assert!(range.contains(&wait), "{wait:?} in term {term}");
     }
     let append = AppendEntries {
         header: RequestHeader::default(),
         prev_log: LogId::new(1, 1),
         leader_commit: Index::ZERO,
         compact_to: Index::ZERO,
-        time: 0,
+        time: ClusterTime::ZERO,
         acknowledged: None,
         entries: Arc::default(),
     };
@@ -478,11 +478,11 @@ fn wall_clock_jumps_affect_only_timestamps() {
     let play = |walls: [u64; 3]| {
         let mut raft = replica(1, &[1], at(0));
         let monotonic = raft.deadline().unwrap();
-        elect(&mut raft, at(monotonic));
+        elect(&mut raft, at(monotonic.as_nanos()));
         let mut times = Vec::new();
         let mut decisions = Vec::new();
         for (wall, number) in walls.into_iter().zip(1..) {
-            let now = Now { monotonic, wall };
+            let now = Now { monotonic, cluster: ClusterTime::from_nanos(wall) };
             raft.step(now, Input::Wake);
             let proposal = Proposal::command(0, Bytes::new());
             raft.step(now, Input::Propose { number, proposal });

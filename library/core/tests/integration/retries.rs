@@ -37,7 +37,7 @@ fn leader(base: u64) -> (Raft, Now) {
     };
     let mut raft =
         Raft::new(config(1), restored, Now::default()).expect("timeouts should be valid");
-    let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
+    let now = Now { monotonic: raft.deadline().unwrap(), ..Now::default() };
     raft.step(now, Input::Wake);
     while raft.state() != State::Leader {
         let out = raft.outputs(now);

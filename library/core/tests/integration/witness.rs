@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, RequestHeader};
-use littleraft_core::{Entry, EntryKind, Index, Input, LogId, Now, Raft, Restored, SnapshotMeta};
+use littleraft_core::{
+    ClusterTime, Entry, EntryKind, Index, Input, Instant, LogId, Now, Raft, Restored, SnapshotMeta,
+};
 
 use crate::peer::{config, message, voters};
 
-const NOW: Now = Now { monotonic: 0, wall: 0 };
+const NOW: Now = Now { monotonic: Instant::ZERO, cluster: ClusterTime::ZERO };
 
 /// Returns replica 1 of a three-replica cluster. It follows replica 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
@@ -22,7 +24,7 @@ fn replica(witness: bool) -> Raft {
         prev_log: LogId::default(),
         leader_commit: Index::ZERO,
         compact_to: Index::ZERO,
-        time: 0,
+        time: ClusterTime::ZERO,
         acknowledged: None,
         entries: (1..=3).map(|index| entry(index, 5)).collect(),
     };

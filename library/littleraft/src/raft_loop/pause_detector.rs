@@ -1,8 +1,6 @@
 //! Prevents needless elections after the Raft thread was delayed.
 
-use littleraft_core::{Now, Raft, State};
-
-use crate::runtime::time::nanos;
+use littleraft_core::{Instant, Now, Raft, State};
 
 /// Detects that the Raft thread was delayed, for example because the process was paused or the host
 /// was overloaded.
@@ -12,17 +10,15 @@ use crate::runtime::time::nanos;
 /// election once, by one heartbeat interval.
 #[derive(Default)]
 pub(super) struct PauseDetector {
-    /// The monotonic time until which timers are postponed.
-    pub(super) deferred_until: Option<u64>,
+    /// The time until which timers are postponed.
+    pub(super) deferred_until: Option<Instant>,
 }
 
 impl PauseDetector {
     /// Returns whether the timers that are due at `now` must be postponed.
     pub(super) fn must_defer(&mut self, now: Now, raft: &Raft) -> bool {
-        let heartbeat = nanos(raft.config().timing.heartbeat);
-        let is_late = raft
-            .deadline()
-            .is_some_and(|deadline| deadline < now.monotonic.saturating_sub(heartbeat));
+        let heartbeat = raft.config().timing.heartbeat;
+        let is_late = raft.deadline().is_some_and(|deadline| deadline < now.monotonic - heartbeat);
         if !is_late || raft.state() == State::Leader {
             self.deferred_until = None;
         } else if self.deferred_until.is_none() {

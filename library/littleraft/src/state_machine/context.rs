@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
-use littleraft_core::LogId;
+use littleraft_core::{ClusterTime, LogId};
 
-use crate::runtime::time::from_unix_nanos;
+use crate::runtime::time::to_system_time;
 
 /// Describes the log entry that is being applied. It is identical on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Context {
         Self { index, term: 1, time }
     }
 
-    pub(crate) fn at(position: LogId, time: u64) -> Self {
-        Self { term: position.term, ..Self::new(position.index, from_unix_nanos(time)) }
+    pub(crate) fn at(position: LogId, time: ClusterTime) -> Self {
+        Self { term: position.term, ..Self::new(position.index, to_system_time(time)) }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft_core::{Member, ReplicaId};
+use littleraft_core::{Instant, Member, ReplicaId};
 
 /// The minimum interval between two reported failures of one peer.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -15,14 +15,14 @@ pub(super) struct Connections(BTreeMap<ReplicaId, Peer>);
 #[derive(Default)]
 struct Peer {
     error: Option<Arc<str>>,
-    reported_at: Option<Duration>,
+    reported_at: Option<Instant>,
     /// Whether the last report was a failure.
     is_reported: bool,
 }
 
 impl Connections {
     /// Records a failure, and returns whether to report it.
-    pub(super) fn record_failure(&mut self, now: Duration, id: ReplicaId, error: Arc<str>) -> bool {
+    pub(super) fn record_failure(&mut self, now: Instant, id: ReplicaId, error: Arc<str>) -> bool {
         let peer = self.0.entry(id).or_default();
         peer.error = Some(error);
         let is_due = peer.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL);
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn flapping_peer_is_reported_once_per_interval() {
         let mut connections = Connections::default();
-        let start = Duration::ZERO;
+        let start = Instant::ZERO;
         let id = ReplicaId(2);
         let members = [Member::voter(2, "b")];
         for (seconds, is_reported) in [(0, true), (1, false), (59, false), (60, true)] {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use littleraft_core::ReplicaId;
+use littleraft_core::{Instant, ReplicaId};
 
 /// The window over which the maximum fsync latency is tracked.
 const PERIOD: Duration = Duration::from_secs(60);
@@ -16,12 +16,12 @@ pub(crate) struct LatencyTracker {
     /// The maximum fsync latency in the current window and in the previous one.
     current_max: Duration,
     previous_max: Duration,
-    window_start: Option<Duration>,
+    window_start: Option<Instant>,
 }
 
 impl LatencyTracker {
-    pub(crate) fn record_sync(&mut self, now: Duration, time: Duration) {
-        if now.saturating_sub(*self.window_start.get_or_insert(now)) >= PERIOD {
+    pub(crate) fn record_sync(&mut self, now: Instant, time: Duration) {
+        if now - *self.window_start.get_or_insert(now) >= PERIOD {
             self.previous_max = std::mem::take(&mut self.current_max);
             self.window_start = Some(now);
         }
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn slow_fsync_expires_after_two_periods() {
         let mut latency = LatencyTracker::default();
-        let started_at = Duration::ZERO;
+        let started_at = Instant::ZERO;
         let maxima = [(0, 300), (1, 2), (2, 2)].map(|(periods, millis)| {
             latency.record_sync(started_at + periods * PERIOD, Duration::from_millis(millis));
             latency.max_sync_latency().as_millis()

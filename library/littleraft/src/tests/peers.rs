@@ -1,7 +1,7 @@
 //! Messages from misconfigured peers.
 
-use littleraft_core::Message;
 use littleraft_core::message::{AppendEntries, Body, Ping};
+use littleraft_core::{ClusterTime, Message};
 
 use super::fixture::{Node, SECOND, empty_append, heartbeat};
 
@@ -54,7 +54,10 @@ fn leader_of_another_cluster_does_not_set_the_time() {
     let mut node = <Node>::scripted(SECOND);
     node.deliver(heartbeat());
     let before = node.status().time;
-    let body = Body::AppendEntries(AppendEntries { time: 1 << 62, ..empty_append() });
+    let body = Body::AppendEntries(AppendEntries {
+        time: ClusterTime::from_nanos(1 << 62),
+        ..empty_append()
+    });
     node.deliver(Message { cluster: 2, body, ..heartbeat() });
     assert_eq!(node.status().time, before);
 }

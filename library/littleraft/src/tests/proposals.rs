@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use littleraft_core::Codec;
 use littleraft_core::message::{
     AppendEntries, Body, Content, Forward, InstallSnapshot, RequestHeader,
 };
+use littleraft_core::{ClusterTime, Codec};
 use littleraft_core::{
     Entry, EntryKind, Index, LogId, Message, Rejection, SnapshotMeta, prefix_of,
 };
@@ -79,7 +79,7 @@ impl Follower {
             prev_log: prev,
             leader_commit: Index(committed),
             compact_to: Index::ZERO,
-            time: 0,
+            time: ClusterTime::ZERO,
             acknowledged: None,
             entries: entries.collect(),
         };

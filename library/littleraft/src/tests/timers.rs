@@ -2,12 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
+use littleraft_core::ClusterTime;
 use littleraft_core::message::{AppendEntries, Body};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{Cluster, Node, SECOND, TICK, empty_append, heartbeat};
 use crate::runtime::host::Host;
-use crate::runtime::time::nanos;
+use crate::runtime::time::to_cluster_time;
 use crate::{Context, StateMachine};
 
 /// A state machine with one-shot alarms. A command is the delay of an alarm, in ticks.
@@ -64,14 +65,14 @@ fn timers_fire_identically_on_all_replicas() {
 fn new_leader_continues_the_cluster_time() {
     let mut node = <Node>::scripted(60 * SECOND);
     let start = node.tasks.host.now();
-    let time = start.wall - nanos(3600 * SECOND);
+    let time = to_cluster_time(start.wall) - 3600 * SECOND;
     node.receive(Body::AppendEntries(AppendEntries { time, ..empty_append() }));
     node.elect();
     let elapsed = node.tasks.host.monotonic() - start.monotonic;
     node.tasks.crash();
     let log = node.disk.open_storage(heartbeat().to).restored;
-    let advance = log.tail[0].time - time;
-    assert!((elapsed..=elapsed + elapsed / 10).contains(&advance), "{advance}");
+    let advance = ClusterTime::from_nanos(log.tail[0].time) - time;
+    assert!((elapsed..=elapsed + elapsed / 10).contains(&advance), "{advance:?}");
 }
 
 /// The follower's log is empty after it installs a snapshot. If it became the leader with an

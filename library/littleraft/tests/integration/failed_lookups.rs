@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use littleraft::disk::Disk;
 use littleraft::error::StartError;
@@ -35,7 +36,7 @@ fn failed_lookup_prevents_the_start() {
 #[test]
 fn failed_lookup_prevents_a_restore() {
     let disk = FaultyDisk::in_memory();
-    let env = RecoveryEnv { disk: Arc::new(failing_at(&disk, DIR)), wall: 0, random: 1 };
+    let env = RecoveryEnv { disk: Arc::new(failing_at(&disk, DIR)), wall: UNIX_EPOCH, random: 1 };
     let restoration = Restoration::new(1, [(1, "1")], "backup");
     let error = restore_cluster_in(&env, Path::new(DIR), &restoration).unwrap_err();
     assert!(error.to_string().contains("cannot access"), "{error}");

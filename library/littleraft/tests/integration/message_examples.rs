@@ -11,9 +11,9 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, Entry, EntryKind, Index, Instant, LogId, Member, MemberId,
-    Membership, Message, Proposal, ReadRound, Rejection, Replacement, ReplicaId, Role, RpcId,
-    SnapshotMeta, Timing,
+    Change, ChangeError, ClusterTime, Codec, Entry, EntryKind, Index, Instant, LogId, Member,
+    MemberId, Membership, Message, Proposal, ReadRound, Rejection, Replacement, ReplicaId, Role,
+    RpcId, SnapshotMeta, Timing,
 };
 
 const ID: ReplicaId = ReplicaId(8);
@@ -131,7 +131,7 @@ fn replication() -> Vec<Body> {
         leader_commit: Index(53),
         compact_to: Index(54),
         entries: entries.collect(),
-        time: 55,
+        time: ClusterTime::from_nanos(55),
         acknowledged: Some(Index(56)),
     };
     let outcomes = [
@@ -237,8 +237,8 @@ fn joining() -> Vec<Body> {
         is_caught_up: true,
         settings_hash: 112,
         address_hashes: vec![121, 122],
-        sent: 119,
-        round_trip: 120,
+        sent: Instant::from_nanos(119),
+        round_trip: Duration::from_nanos(120),
         latency: Some(121),
     });
     let request = JoinRequest {

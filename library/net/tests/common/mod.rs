@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, RequestHeader};
 use littleraft_core::{
-    Entry, EntryKind, Index, LogId, MemberId, Message, ReadRound, RpcId, SnapshotMeta,
+    ClusterTime, Entry, EntryKind, Index, LogId, MemberId, Message, ReadRound, RpcId, SnapshotMeta,
 };
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 use littleraft_test_support::Watchdog;
@@ -162,7 +162,7 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
         prev_log: LogId::default(),
         leader_commit: Index::ZERO,
         compact_to: Index::ZERO,
-        time: 0,
+        time: ClusterTime::ZERO,
         acknowledged: None,
         entries: [entry].into(),
     };

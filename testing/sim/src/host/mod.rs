@@ -10,8 +10,10 @@ pub(crate) mod running;
 pub(crate) mod stall;
 
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use littleraft_core::{MemberId, Now};
+use littleraft::internal::Clocks;
+use littleraft_core::{Instant, MemberId};
 use littleraft_testing::internal::disk::SimDisk;
 
 use self::degradation::Degradation;
@@ -96,8 +98,16 @@ impl<M: Simulated> Host<M> {
 }
 
 /// Returns the current readings of a replica's clocks.
-pub(crate) fn time<M: Simulated>(now: u64, host: &Host<M>) -> Now {
-    Now { monotonic: host.clock.read(now), wall: now + host.wall_offset }
+pub(crate) fn time<M: Simulated>(now: u64, host: &Host<M>) -> Clocks {
+    Clocks {
+        monotonic: Instant::from_nanos(host.clock.read(now)),
+        wall: system_time(now + host.wall_offset),
+    }
+}
+
+/// Converts nanoseconds since the Unix epoch.
+pub(crate) fn system_time(nanos: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_nanos(nanos)
 }
 
 /// A repair that has not moved any data aside yet.

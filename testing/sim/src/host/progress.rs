@@ -21,7 +21,7 @@ impl Progress {
     /// Returns the progress of a replica that started at `started_at`. Until the replica's first
     /// contact with the cluster, the core reports `started_at` as the time of last contact.
     pub(crate) fn of(raft: &Raft, started_at: u64) -> Self {
-        let contact = raft.last_contact();
+        let contact = raft.last_contact().as_nanos();
         Self {
             state: raft.state(),
             term: raft.term(),

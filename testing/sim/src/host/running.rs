@@ -37,7 +37,7 @@ pub(crate) struct Running<M: Simulated> {
 impl<M: Simulated> Running<M> {
     pub(crate) fn new(process: &Process<M>, raft: Box<Raft>, injector: Injector) -> Self {
         Self {
-            started_at: raft.last_contact(),
+            started_at: raft.last_contact().as_nanos(),
             raft,
             injector,
             replica: process.replica.clone(),

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::host::system_time;
 use littleraft_testing::internal::disk::{Failure, LOG_DIR};
 use littleraft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
 
@@ -85,7 +86,7 @@ fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
 fn try_to_recover(world: &mut World<'_, impl Simulated>, id: u64) -> Result<u64, String> {
     let env = RecoveryEnv {
         disk: Arc::new(world.hosts[&id].disk.clone()),
-        wall: world.now,
+        wall: system_time(world.now),
         random: world.random.next(),
     };
     let recovery = Recovery::accept_data_loss();

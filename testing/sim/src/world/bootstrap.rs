@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::host::system_time;
 use littleraft::raw::Kind;
 use littleraft_testing::internal::disk::{LOG_DIR, SimDisk};
 use littleraft_tools::recover::RecoveryEnv;
@@ -123,7 +124,7 @@ impl<M: Simulated> World<'_, M> {
         let disk = &self.hosts[&id].disk;
         let env = RecoveryEnv {
             disk: Arc::new(disk.clone()),
-            wall: self.now,
+            wall: system_time(self.now),
             random: self.random.next() | 1,
         };
         // A restore creates the directory, so the volume can only be mounted afterward.

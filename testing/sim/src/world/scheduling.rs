@@ -41,7 +41,7 @@ impl<M: Simulated> World<'_, M> {
         let clock = self.hosts[&id].clock;
         let process = self.process(id);
         let deadline = process.executor.deadline();
-        if let Some(at) = deadline.and_then(|deadline| clock.time_of(deadline))
+        if let Some(at) = deadline.and_then(|deadline| clock.time_of(deadline.as_nanos()))
             && process.wake_at.is_none_or(|scheduled| at < scheduled)
         {
             process.wake_at = Some(at);

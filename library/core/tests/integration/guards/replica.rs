@@ -8,8 +8,9 @@ use littleraft_core::message::{
     RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
-    Codec, Config, Entry, EntryKind, HardState, Index, Input, Instant, LogId, Membership, Message,
-    Now, Proposal, Raft, RaftEvent, ReplicaId, Restored, RpcId, SnapshotMeta, State,
+    ClusterTime, Codec, Config, Entry, EntryKind, HardState, Index, Input, Instant, LogId,
+    Membership, Message, Now, Proposal, Raft, RaftEvent, ReplicaId, Restored, RpcId, SnapshotMeta,
+    State,
 };
 
 use crate::peer::{config, message, voters};
@@ -54,7 +55,7 @@ pub fn empty_append() -> AppendEntries {
         prev_log: LogId::default(),
         leader_commit: Index::ZERO,
         compact_to: Index::ZERO,
-        time: 0,
+        time: ClusterTime::ZERO,
         acknowledged: None,
         entries: [].into(),
     }
@@ -102,7 +103,7 @@ impl Replica {
     }
 
     pub fn now(&self) -> Now {
-        Now { monotonic: self.clock, wall: 0 }
+        Now { monotonic: Instant::from_nanos(self.clock), ..Now::default() }
     }
 
     /// Processes an input, and completes all resulting writes.

@@ -10,19 +10,21 @@
 //!
 //! A cluster that has grown may outlive its initial members, so its pings block a bootstrap too.
 
+use std::time::Duration;
+
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
 use littleraft_core::message::Ping;
-use littleraft_core::{Member, Membership, ReplicaId};
+use littleraft_core::{Instant, Member, Membership, ReplicaId};
 
 use super::joiner::{DiskContents, Joiner, PEERS_MAX};
 use crate::config::addresses::{is_local, is_same_address, is_valid_address, settings_hash};
 use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
+use crate::runtime::time::PING_INTERVAL;
 
-const PING_INTERVAL: u64 = crate::runtime::time::PING_INTERVAL.as_nanos() as u64;
 /// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
-const SOLE_MEMBER_DELAY: u64 = 2 * PING_INTERVAL;
-const PING_LIFETIME: u64 = 5 * PING_INTERVAL;
+const SOLE_MEMBER_DELAY: Duration = PING_INTERVAL.saturating_mul(2);
+const PING_LIFETIME: Duration = PING_INTERVAL.saturating_mul(5);
 
 /// The cluster that a replica would bootstrap.
 pub(super) struct Bootstrap {
@@ -32,9 +34,9 @@ pub(super) struct Bootstrap {
     /// Whether the members came from a peer. They are not passed on, so that they can be corrected.
     is_adopted: bool,
     /// The time and the source of the latest ping from a cluster with the same settings.
-    existing: Option<(u64, String)>,
+    existing: Option<(Instant, String)>,
     /// The time of the first attempt at a bootstrap.
-    started_at: Option<u64>,
+    started_at: Option<Instant>,
 }
 
 impl Bootstrap {
@@ -54,17 +56,17 @@ impl Bootstrap {
         if self.is_adopted { &[] } else { &self.members }
     }
 
-    pub(super) fn handle_ping(&mut self, now: u64, ping: &Ping) {
+    pub(super) fn handle_ping(&mut self, now: Instant, ping: &Ping) {
         if ping.settings_hash == self.settings_hash() {
             self.existing = Some((now, ping.source.clone()));
         }
     }
 
     /// Checks that no cluster with the same settings is running, as far as pings show.
-    fn check_pings(&mut self, now: u64) -> Result<(), JoinError> {
+    fn check_pings(&mut self, now: Instant) -> Result<(), JoinError> {
         let waited = now - *self.started_at.get_or_insert(now);
         match (&self.existing, &self.members[..]) {
-            (Some((at, source)), _) if now < at + PING_LIFETIME => {
+            (Some((at, source)), _) if now < *at + PING_LIFETIME => {
                 Err(JoinError::ExistingCluster(source.clone()))
             }
             (_, [sole]) if waited < SOLE_MEMBER_DELAY && !is_local(&sole.address) => {
@@ -106,7 +108,7 @@ impl Joiner {
     }
 
     /// Answers the request of another replica that has not entered a cluster.
-    pub(super) fn answer(&mut self, now: u64, request: &JoinRequest) -> JoinOutcome {
+    pub(super) fn answer(&mut self, now: Instant, request: &JoinRequest) -> JoinOutcome {
         if let DiskContents::Corrupt(_) = self.data {
             return JoinOutcome::Rejected(JoinRejection::Repairing);
         }
@@ -150,7 +152,7 @@ impl Joiner {
 
     /// Returns the first membership if this replica may create the cluster now, and the reason why
     /// it must wait otherwise. Returns `None` if it has no initial members.
-    pub(super) fn try_bootstrap(&mut self, now: u64) -> Option<Result<Membership, JoinError>> {
+    pub(super) fn try_bootstrap(&mut self, now: Instant) -> Option<Result<Membership, JoinError>> {
         let founder = self.bootstrap.founder()?;
         let first = self.first_membership().map_err(|error| match error {
             // Prefer this replica's own reason, because the peer may be blocked by the same one.
@@ -228,7 +230,7 @@ impl Joiner {
     }
 
     /// Checks that a new cluster would not hide any existing data.
-    fn check_ready(&mut self, now: u64) -> Result<(), JoinError> {
+    fn check_ready(&mut self, now: Instant) -> Result<(), JoinError> {
         match self.data {
             // A restore is the operator's decision to abandon the existing cluster.
             DiskContents::Restored(_) => return Ok(()),

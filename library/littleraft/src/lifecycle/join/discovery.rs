@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use littleraft_core::message::Ping;
-use littleraft_core::{Member, Membership};
+use littleraft_core::{Instant, Member, Membership};
 
 use super::joiner::Joiner;
 use crate::config::addresses::address_hashes;
@@ -46,7 +46,7 @@ impl Joiner {
         };
     }
 
-    pub(super) fn handle_ping(&mut self, now: u64, cluster: u64, ping: Ping) {
+    pub(super) fn handle_ping(&mut self, now: Instant, cluster: u64, ping: Ping) {
         self.bootstrap.handle_ping(now, &ping);
         let is_former = self.former.is_followed && self.former.id == cluster;
         if is_former || self.may_follow(ping.settings_hash, &ping.address_hashes) {

@@ -1,25 +1,25 @@
-//! The messages of a replica that has not entered a cluster. All times are on the monotonic clock.
+//! The messages of a replica that has not entered a cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::Body;
-use littleraft_core::{Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Instant, Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
 
 use super::bootstrap::Bootstrap;
 use super::discovery::FormerCluster;
 use crate::config::addresses::is_valid_address;
 use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
-use crate::runtime::time::{MILLISECOND, SECOND};
 
 /// The interval between two rounds of requests.
-const INTERVAL: u64 = 50 * MILLISECOND;
+const INTERVAL: Duration = Duration::from_millis(50);
 /// The time after which a reply is forgotten.
-const REPLY_LIFETIME: u64 = 10 * SECOND;
+const REPLY_LIFETIME: Duration = Duration::from_secs(10);
 /// How long the configured addresses of `join` must be silent before others are tried. An abandoned
 /// cluster may still list the same hosts.
-const FALLBACK_DELAY: u64 = 2 * SECOND;
+const FALLBACK_DELAY: Duration = Duration::from_secs(2);
 /// The maximum number of remembered replies.
 pub(super) const PEERS_MAX: usize = 256;
 
@@ -63,7 +63,7 @@ pub(crate) enum Decision {
 pub(super) struct Reply {
     pub(super) directory_id: u64,
     pub(super) outcome: JoinOutcome,
-    received_at: u64,
+    received_at: Instant,
 }
 
 /// A replica that has not entered a cluster.
@@ -85,12 +85,12 @@ pub(crate) struct Joiner {
     pub(super) replies: BTreeMap<ReplicaId, Reply>,
     admission: Option<Admission>,
     /// Since when no peer has replied, and whether that has lasted for [`FALLBACK_DELAY`].
-    silent_since: Option<u64>,
+    silent_since: Option<Instant>,
     has_fallen_back: bool,
     /// When requests are first sent.
-    first_round: u64,
+    first_round: Instant,
     /// When requests are sent next.
-    pub next_round: u64,
+    pub next_round: Instant,
     /// The messages to send, each with its address.
     pub outbox: Vec<(String, Box<Message>)>,
     /// The warnings to report.
@@ -120,15 +120,15 @@ impl Joiner {
             admission: None,
             silent_since: None,
             has_fallen_back: false,
-            first_round: 0,
-            next_round: 0,
+            first_round: Instant::ZERO,
+            next_round: Instant::ZERO,
             outbox: Vec::new(),
             warnings: Vec::new(),
         }
     }
 
     /// Sends no request before this time.
-    pub(crate) fn delay(&mut self, until: u64) {
+    pub(crate) fn delay(&mut self, until: Instant) {
         self.first_round = until;
     }
 
@@ -162,7 +162,7 @@ impl Joiner {
     }
 
     /// Handles a message. Only pings and the messages of joining concern this replica.
-    pub(crate) fn handle(&mut self, now: u64, message: Message) {
+    pub(crate) fn handle(&mut self, now: Instant, message: Message) {
         match message.body {
             Body::Ping(ping) if is_valid_address(&ping.source) => {
                 self.handle_ping(now, message.cluster, *ping);
@@ -184,7 +184,13 @@ impl Joiner {
         }
     }
 
-    fn handle_reply(&mut self, now: u64, cluster: u64, from: MemberId, mut outcome: JoinOutcome) {
+    fn handle_reply(
+        &mut self,
+        now: Instant,
+        cluster: u64,
+        from: MemberId,
+        mut outcome: JoinOutcome,
+    ) {
         self.silent_since = Some(now);
         if let (JoinOutcome::Accepted(committed), DiskContents::Restored(own)) =
             (&outcome, &self.data)
@@ -207,7 +213,7 @@ impl Joiner {
     }
 
     /// Sends the requests that are due, and returns the decision or the reason to wait.
-    pub(crate) fn poll(&mut self, now: u64) -> Result<Decision, JoinError> {
+    pub(crate) fn poll(&mut self, now: Instant) -> Result<Decision, JoinError> {
         if let Some(admission) = self.admission.take() {
             return Ok(Decision::Admitted(admission));
         }

@@ -5,27 +5,25 @@
 
 use std::time::Duration;
 
-use littleraft_core::{Entry, Now};
-
-use crate::runtime::time::{MILLISECOND, SECOND};
+use littleraft_core::{ClusterTime, Entry, Instant, Now};
 
 /// The minimum length of a measurement. It is shorter than one slice of the applier, so that each
 /// full slice yields a sample.
-const WINDOW: u64 = 75 * MILLISECOND;
+const WINDOW: Duration = Duration::from_millis(75);
 /// The estimate is the median of this many samples, so that one slow command or a pause of the
 /// process does not affect it.
 const SAMPLES: usize = 7;
 /// The age from which a received entry is part of a catch-up rather than of the current load.
-const CATCH_UP_AGE: u64 = SECOND;
+const CATCH_UP_AGE: Duration = Duration::from_secs(1);
 
-/// The apply rate and the progress of the local state machine. All times are in nanoseconds.
+/// The apply rate and the progress of the local state machine.
 #[derive(Default)]
 pub(crate) struct Backlog {
     /// Recent samples of the time per entry, oldest first. The samples are initially zero, so that
     /// no proposal is rejected before the first measurements.
-    samples: [u64; SAMPLES],
-    time_per_entry: u64,
-    window_start: u64,
+    samples: [Duration; SAMPLES],
+    time_per_entry: Duration,
+    window_start: Instant,
     window_entries: u64,
     /// The index of the last entry that either was in the log at startup or arrived during a
     /// catch-up.
@@ -40,7 +38,7 @@ impl Backlog {
 
     /// Records that a batch of entries ending with `entry` was written to the local log.
     pub(crate) fn record_append(&mut self, now: Now, entry: &Entry) {
-        if now.wall.saturating_sub(entry.time) >= CATCH_UP_AGE {
+        if now.cluster - ClusterTime::from_nanos(entry.time) >= CATCH_UP_AGE {
             self.catch_up_end = entry.position.index;
         }
     }
@@ -55,11 +53,11 @@ impl Backlog {
     /// applier has run out of work.
     pub(crate) fn record_applied(&mut self, now: Now, entries: u64, remaining: u64, is_idle: bool) {
         self.window_entries += entries;
-        let elapsed = now.monotonic.saturating_sub(self.window_start);
+        let elapsed = now.monotonic - self.window_start;
         if self.window_entries == 0 || (!is_idle && elapsed < WINDOW) {
             return;
         }
-        let mut sample = elapsed / self.window_entries;
+        let mut sample = elapsed / self.window_entries.try_into().unwrap_or(u32::MAX);
         let is_saturated = elapsed >= WINDOW && remaining >= self.window_entries;
         if !is_saturated {
             sample = sample.min(self.time_per_entry);
@@ -81,6 +79,6 @@ impl Backlog {
     pub(crate) fn estimate_wait(&self, applied: u64, last: u64) -> Duration {
         let all = last.saturating_sub(applied);
         let recent = last.saturating_sub(applied.max(self.catch_up_end));
-        Duration::from_nanos(self.time_per_entry.saturating_mul(all + recent))
+        self.time_per_entry.saturating_mul((all + recent).try_into().unwrap_or(u32::MAX))
     }
 }

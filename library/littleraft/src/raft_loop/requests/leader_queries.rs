@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft_core::{Input, LeaderQuery};
+use littleraft_core::{Input, Instant, LeaderQuery};
 
 use crate::error::ReadError;
 use crate::raft_loop::shared_core::Core;
@@ -12,7 +12,6 @@ use crate::runtime::channel::Sender;
 use crate::runtime::limit::Limit;
 use crate::runtime::panics::contain_panic;
 use crate::runtime::pending::Responder;
-use crate::runtime::time::after;
 use crate::state_machine::raw::RawStateMachine;
 use crate::workers::Report;
 use crate::workers::apply::StateRead;
@@ -21,14 +20,14 @@ pub(crate) struct LeaderQueries {
     /// The unanswered queries of local callers, by number.
     sent: BTreeMap<u64, (Bytes, Responder<Bytes, ReadError>)>,
     /// When they are resent. A query or its response can be lost even if the leader does not fail.
-    repeat_at: u64,
+    repeat_at: Option<Instant>,
     /// Limits the queries that wait for this replica's state machine.
     received: Arc<Limit>,
 }
 
 impl LeaderQueries {
     pub(crate) fn new() -> Self {
-        Self { sent: BTreeMap::new(), repeat_at: 0, received: Limit::standard() }
+        Self { sent: BTreeMap::new(), repeat_at: None, received: Limit::standard() }
     }
 
     pub(crate) fn send(
@@ -38,7 +37,7 @@ impl LeaderQueries {
         responder: Responder<Bytes, ReadError>,
     ) {
         if self.sent.is_empty() {
-            self.repeat_at = after(core.now, core.raft.election_timeout());
+            self.repeat_at = Some(core.now.monotonic + core.raft.election_timeout());
         }
         let number = core.numbers.take();
         core.step(Input::Query(number, query.clone()));
@@ -47,15 +46,15 @@ impl LeaderQueries {
 
     /// Resends all pending queries.
     pub(crate) fn repeat(&mut self, core: &mut Core) {
-        self.repeat_at = after(core.now, core.raft.election_timeout());
+        self.repeat_at = Some(core.now.monotonic + core.raft.election_timeout());
         for (number, (query, _)) in &self.sent {
             core.step(Input::Query(*number, query.clone()));
         }
     }
 
     /// Returns when [`repeat`](Self::repeat) is due.
-    pub(crate) fn deadline(&self) -> Option<u64> {
-        (!self.sent.is_empty()).then_some(self.repeat_at)
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.repeat_at.filter(|_| !self.sent.is_empty())
     }
 
     pub(crate) fn handle_answer(&mut self, number: u64, answer: Option<Bytes>) {

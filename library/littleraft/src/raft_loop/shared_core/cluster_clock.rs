@@ -1,15 +1,18 @@
 //! The cluster time, which the leader writes into entries. State machines use it for timeouts, so
 //! it must not follow jumps of the wall clock.
 
-use littleraft_core::Now;
+use std::time::Duration;
 
-use crate::runtime::time::SECOND;
+use littleraft_core::{ClusterTime, Now};
+
+use crate::runtime::host::Clocks;
+use crate::runtime::time::to_cluster_time;
 
 /// Limits the rate at which cluster time is slewed toward the wall clock. The correction is at most
 /// the elapsed time divided by this value.
-const CORRECTION: u64 = 10;
+const CORRECTION: u32 = 10;
 /// The difference between elapsed wall-clock and monotonic time that counts as a jump.
-const JUMP: u64 = SECOND;
+const JUMP: Duration = Duration::from_secs(1);
 /// The resolution of `SystemTime` on Windows, in nanoseconds. Timestamps are multiples of it, so
 /// that state machines see the same time on every platform.
 const RESOLUTION: u64 = 100;
@@ -20,48 +23,54 @@ const RESOLUTION: u64 = 100;
 /// in the leader's messages, so that the next leader continues from the same time. The cluster time
 /// is therefore only reset to the wall clock when the whole cluster restarts.
 pub(crate) struct ClusterClock {
-    /// The cluster time in nanoseconds since the Unix epoch. `at` holds the wall-clock and
-    /// monotonic times at the same instant.
-    time: u64,
-    at: Now,
+    /// The cluster time when the host's clocks showed `at`.
+    time: ClusterTime,
+    at: Clocks,
 }
 
 impl ClusterClock {
     /// Starts at the wall-clock time, or at the time of the newest entry if that is later.
-    pub(crate) fn new(now: Now, newest: u64) -> Self {
-        Self { time: now.wall.max(newest), at: now }
+    pub(crate) fn new(now: Clocks, newest: ClusterTime) -> Self {
+        Self { time: to_cluster_time(now.wall).max(newest), at: now }
     }
 
-    /// Advances the clock, and returns `now` with cluster time in place of the wall clock.
-    pub(crate) fn tick(&mut self, now: Now) -> Now {
-        let elapsed = now.monotonic.saturating_sub(self.at.monotonic);
-        if elapsed > 0 {
-            self.log_jump(now, elapsed);
-            let time = self.time.saturating_add(elapsed);
+    /// Advances the clock, and returns the new time.
+    pub(crate) fn tick(&mut self, now: Clocks) -> Now {
+        let elapsed = now.monotonic - self.at.monotonic;
+        if !elapsed.is_zero() {
+            let wall = to_cluster_time(now.wall);
+            self.log_jump(wall, elapsed);
+            let time = self.time + elapsed;
             let max_correction = elapsed / CORRECTION;
-            self.time = now.wall.clamp(time - max_correction, time.saturating_add(max_correction));
+            self.time = wall.clamp(time - max_correction, time + max_correction);
             self.at = now;
         }
-        Now { wall: self.time - self.time % RESOLUTION, ..now }
+        self.now()
     }
 
-    /// Returns the offset of cluster time from the monotonic clock, in nanoseconds.
-    pub(crate) fn ahead(&self) -> u64 {
-        self.time.wrapping_sub(self.at.monotonic)
+    /// Returns the time of the last tick, rounded for use as a timestamp.
+    pub(crate) fn now(&self) -> Now {
+        let excess = Duration::from_nanos(self.time.as_nanos() % RESOLUTION);
+        Now { cluster: self.time - excess, ..self.exact() }
+    }
+
+    /// Returns the time of the last tick.
+    pub(crate) fn exact(&self) -> Now {
+        Now { monotonic: self.at.monotonic, cluster: self.time }
     }
 
     /// Adopts the leader's time.
-    pub(crate) fn follow(&mut self, leader: u64) {
+    pub(crate) fn follow(&mut self, leader: ClusterTime) {
         self.time = leader;
     }
 
-    fn log_jump(&self, now: Now, elapsed: u64) {
-        let expected = self.at.wall.saturating_add(elapsed);
-        let jump = now.wall.abs_diff(expected);
+    fn log_jump(&self, wall: ClusterTime, elapsed: Duration) {
+        let expected = to_cluster_time(self.at.wall) + elapsed;
+        let (direction, jump) =
+            if wall > expected { ("ahead", wall - expected) } else { ("back", expected - wall) };
         // Allow for drift between the two clocks over a long pause.
         if jump > JUMP + elapsed / 1_000 {
-            let direction = if now.wall > expected { "ahead" } else { "back" };
-            let seconds = jump / SECOND;
+            let seconds = jump.as_secs();
             tracing::warn!(
                 "the wall clock has jumped {direction} by {seconds} s; command timestamps will \
                  converge on it by at most 100 ms per second"
@@ -72,46 +81,55 @@ impl ClusterClock {
 
 #[cfg(test)]
 mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use littleraft_core::Instant;
+
     use super::*;
+    use crate::tests::fixture::SECOND;
 
-    const HOUR: u64 = 3_600 * SECOND;
+    const HOUR: Duration = Duration::from_secs(3_600);
+    /// The wall-clock time at startup.
+    const START: Duration = Duration::from_secs(100 * 3_600);
 
-    /// Returns the cluster time after each second, when the wall clock jumps by `offset` at the
-    /// start.
-    fn times(offset: i64, seconds: u64) -> Vec<u64> {
-        let started_at = Now { monotonic: 5, wall: 100 * HOUR };
-        let mut clock = ClusterClock::new(started_at, 0);
-        let after = |second: u64| Now {
-            monotonic: started_at.monotonic + second * SECOND,
-            wall: (started_at.wall + second * SECOND).saturating_add_signed(offset),
-        };
-        let times = (1..=seconds).map(|second| clock.tick(after(second)).wall - started_at.wall);
-        times.collect()
+    /// Returns the clocks after `elapsed`, if the wall clock showed `wall` at startup.
+    fn clocks(wall: Duration, elapsed: Duration) -> Clocks {
+        Clocks { monotonic: Instant::from_nanos(5) + elapsed, wall: UNIX_EPOCH + wall + elapsed }
+    }
+
+    /// Returns the elapsed cluster time after each second, when the wall clock jumps to `wall` at
+    /// the start.
+    fn times(wall: Duration, seconds: u32) -> Vec<Duration> {
+        let mut clock = ClusterClock::new(clocks(START, Duration::ZERO), ClusterTime::ZERO);
+        let started_at = clock.now().cluster;
+        let tick = |second| clock.tick(clocks(wall, second * SECOND)).cluster - started_at;
+        (1..=seconds).map(tick).collect()
     }
 
     #[test]
     fn wall_clock_jump_is_slewed_at_ten_percent() {
-        let tenths = |seconds: u64| seconds * SECOND / 10;
-        assert_eq!(times(0, 3), [10, 20, 30].map(tenths));
-        assert_eq!(times(HOUR as i64, 3), [11, 22, 33].map(tenths));
-        assert_eq!(times(-(HOUR as i64), 3), [9, 18, 27].map(tenths));
-        let last = times(HOUR as i64, 11 * 3_600).pop();
+        let tenths = |seconds: u32| seconds * SECOND / 10;
+        assert_eq!(times(START, 3), [10, 20, 30].map(tenths));
+        assert_eq!(times(START + HOUR, 3), [11, 22, 33].map(tenths));
+        assert_eq!(times(START - HOUR, 3), [9, 18, 27].map(tenths));
+        let last = times(START + HOUR, 11 * 3_600).pop();
         assert_eq!(last, Some(12 * HOUR), "the clock should converge");
     }
 
     #[test]
     fn timestamps_are_representable_on_windows() {
-        assert_eq!(times(-1, 1), [SECOND - 100]);
+        let nanos = Duration::from_nanos;
+        assert_eq!(times(START - nanos(1), 1), [SECOND - nanos(100)]);
     }
 
     #[test]
     fn startup_uses_wall_clock_but_never_goes_backwards() {
-        let now = Now { monotonic: 5, wall: 100 * HOUR };
-        assert_eq!(ClusterClock::new(now, HOUR).tick(now).wall, 100 * HOUR);
-        let mut clock = ClusterClock::new(now, 101 * HOUR);
-        assert_eq!(clock.tick(now).wall, 101 * HOUR);
-        let later = Now { monotonic: now.monotonic + 10 * SECOND, wall: now.wall + 10 * SECOND };
-        let time = clock.tick(later).wall;
-        assert_eq!(time, 101 * HOUR + 9 * SECOND, "the clock should keep advancing");
+        let now = clocks(START, Duration::ZERO);
+        let wall = to_cluster_time(now.wall);
+        assert_eq!(ClusterClock::new(now, wall - HOUR).tick(now).cluster, wall);
+        let mut clock = ClusterClock::new(now, wall + HOUR);
+        assert_eq!(clock.tick(now).cluster, wall + HOUR);
+        let time = clock.tick(clocks(START, 10 * SECOND)).cluster;
+        assert_eq!(time, wall + HOUR + 9 * SECOND, "the clock should keep advancing");
     }
 }

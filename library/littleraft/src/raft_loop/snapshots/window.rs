@@ -5,7 +5,9 @@
 //! transfer therefore fills a long link, but builds no queue that would delay the other followers.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
+use littleraft_core::Instant;
 use littleraft_core::message::InstallSnapshot;
 
 /// The maximum number of chunks in a window, which limits its memory to 8 MiB.
@@ -17,21 +19,21 @@ pub(super) struct Window {
     /// The offset of the next chunk. There is none before the first reply and after the last chunk.
     next_offset: Option<u64>,
     size: usize,
-    round_trip_min: u64,
+    round_trip_min: Option<Duration>,
 }
 
 struct InFlight {
     rpc_id: u64,
-    sent_at: u64,
+    sent_at: Instant,
     /// The offset that the reply to a chunk reports, unless a chunk was lost.
     end: Option<u64>,
 }
 
 impl Window {
     /// Creates a window that waits for the reply to the probe with this `rpc_id`.
-    pub(super) fn new(rpc_id: u64, now: u64) -> Self {
+    pub(super) fn new(rpc_id: u64, now: Instant) -> Self {
         let probe = InFlight { rpc_id, sent_at: now, end: None };
-        Self { in_flight: [probe].into(), next_offset: None, size: 1, round_trip_min: u64::MAX }
+        Self { in_flight: [probe].into(), next_offset: None, size: 1, round_trip_min: None }
     }
 
     /// Returns the offset of the next chunk, if the window has room for it.
@@ -49,7 +51,7 @@ impl Window {
         self.in_flight.iter().any(|message| message.rpc_id == rpc_id)
     }
 
-    pub(super) fn record_chunk(&mut self, now: u64, chunk: &InstallSnapshot) {
+    pub(super) fn record_chunk(&mut self, now: Instant, chunk: &InstallSnapshot) {
         self.next_offset = (!chunk.done).then(|| chunk.end());
         self.in_flight.push_back(InFlight {
             rpc_id: chunk.rpc_id,
@@ -59,15 +61,16 @@ impl Window {
     }
 
     /// Handles the awaited reply that the follower has stored all bytes before `offset`.
-    pub(super) fn handle_reply(&mut self, now: u64, rpc_id: u64, offset: u64) {
+    pub(super) fn handle_reply(&mut self, now: Instant, rpc_id: u64, offset: u64) {
         self.in_flight.retain(|message| message.rpc_id >= rpc_id);
         let message = self.in_flight.pop_front().expect("reply should be awaited");
         let round_trip = now - message.sent_at;
-        self.round_trip_min = self.round_trip_min.min(round_trip);
+        let round_trip_min = self.round_trip_min.map_or(round_trip, |min| min.min(round_trip));
+        self.round_trip_min = Some(round_trip_min);
         if message.end != Some(offset) {
             self.in_flight.clear();
             self.size = 1;
-        } else if round_trip < 2 * self.round_trip_min {
+        } else if round_trip < 2 * round_trip_min {
             self.size = CHUNKS_MAX.min(self.size + 1);
         } else {
             self.size = 1.max(self.size - 1);

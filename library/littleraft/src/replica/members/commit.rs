@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use littleraft_core::{
-    Change, ChangeError, LogId, Membership, Proposal, Raft, Rejection, ReplicaId, Role,
+    Change, ChangeError, Instant, LogId, Membership, Proposal, Raft, Rejection, ReplicaId, Role,
 };
 
 use crate::error::{Failure, MembersError, Unavailable, UnknownCause};
@@ -16,7 +16,6 @@ use crate::raft_loop::shared_core::{Core, SharedCore};
 use crate::replica::members::change::MemberChange;
 use crate::runtime::host::or;
 use crate::runtime::pending::Ticket;
-use crate::runtime::time::nanos;
 
 /// The time between the last attempt and the request's deadline, for the leader's response.
 const RESPONSE_TIME: Duration = Duration::from_secs(1);
@@ -26,10 +25,10 @@ pub(crate) async fn change_members(
     core: &SharedCore,
     ticket: &Ticket,
     change: &MemberChange,
-    started_at: u64,
+    started_at: Instant,
 ) -> Result<Membership, MembersError> {
     let time = change.timeout - RESPONSE_TIME.min(change.timeout / 8);
-    let last_attempt = started_at.saturating_add(nanos(time));
+    let last_attempt = started_at + time;
     let removed = || core.until(|core| check_own_removal(core, change));
     let committed = commit(core, ticket, change, last_attempt);
     if change.if_version.is_some() {
@@ -49,7 +48,7 @@ async fn commit(
     core: &SharedCore,
     ticket: &Ticket,
     change: &MemberChange,
-    last_attempt: u64,
+    last_attempt: Instant,
 ) -> Result<(), MembersError> {
     loop {
         core.until(|core| core.raft.leader()).await;
@@ -121,7 +120,7 @@ fn check_promotion(raft: &Raft, change: &MemberChange) -> Option<Result<Membersh
 async fn explain_delay(
     core: &SharedCore,
     change: &MemberChange,
-    last_attempt: u64,
+    last_attempt: Instant,
 ) -> MembersError {
     core.host.sleep_until(last_attempt).await;
     let membership =

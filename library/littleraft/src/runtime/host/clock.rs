@@ -1,27 +1,20 @@
 //! The monotonic and wall clocks.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use littleraft_core::Now;
+use littleraft_core::Instant;
 
 /// The initial value of the monotonic clock. It is one hour rather than zero, because the algorithm
 /// subtracts timeouts from the current time.
 const MONOTONIC_START: Duration = Duration::from_secs(60 * 60);
 
-/// Reads both clocks.
-pub(super) fn now() -> Now {
-    let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    Now { monotonic: monotonic(), wall: since_1970.map_or(0, |since| since.as_nanos() as u64) }
+/// Reads the monotonic clock. Unlike that of the standard library, it advances while the host is
+/// suspended, because leases continue to expire on the other replicas during a suspension.
+pub(super) fn monotonic() -> Instant {
+    Instant::ZERO + MONOTONIC_START + uptime()
 }
 
-/// Returns monotonic time in nanoseconds. Unlike `Instant`, this clock advances while the host is
-/// suspended. This is necessary because leases continue to expire on the other replicas during a
-/// suspension.
-pub(super) fn monotonic() -> u64 {
-    (MONOTONIC_START + uptime()).as_nanos() as u64
-}
-
-/// Returns the time on a monotonic clock. `Instant` would stop during a suspension.
+/// Returns the time on a monotonic clock. `std::time::Instant` would stop during a suspension.
 #[cfg(target_os = "linux")]
 fn uptime() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
@@ -36,7 +29,7 @@ fn uptime() -> Duration {
     now.expect("clock should exist since macOS 10.12").into()
 }
 
-/// On Windows, `Instant` uses the performance counter, which includes standby and hibernation.
+/// On Windows, `std` uses the performance counter, which includes standby and hibernation.
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 fn uptime() -> Duration {
     static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();

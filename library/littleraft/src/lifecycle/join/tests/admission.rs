@@ -82,12 +82,12 @@ fn reply_of_leader<M: RawStateMachine>(
     leader.elect();
 
     let mut wiped = Joiner::new(settings(3), MemberId::new(3, 200), false, 1, DiskContents::Empty);
-    drop(poll(&mut wiped, 0));
+    drop(poll(&mut wiped, START));
     leader.deliver(*wiped.outbox.remove(0).1);
     for (_, reply) in leader.sent.try_iter() {
-        wiped.handle(0, *reply);
+        wiped.handle(START, *reply);
     }
-    poll(&mut wiped, 0)
+    poll(&mut wiped, START)
 }
 
 /// An admitted joiner may discard its data, which a witness cannot replace.

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply};
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Instant, Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
 
 use super::{Decision, DiskContents, Joiner};
 use crate::config::addresses::{address_hashes, token_hash};
 use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
-use crate::runtime::time::SECOND;
+use crate::tests::fixture::SECOND;
 
+const START: Instant = Instant::ZERO;
 const CLUSTER: u64 = 9;
 
 fn member_id(id: u64) -> MemberId {
@@ -74,7 +75,7 @@ fn restored(id: u64, settings_hash: u64) -> Joiner {
     with_data(id, DiskContents::Restored(Membership { settings_hash, ..membership(3) }))
 }
 
-fn poll(joiner: &mut Joiner, now: u64) -> Result<Membership, JoinError> {
+fn poll(joiner: &mut Joiner, now: Instant) -> Result<Membership, JoinError> {
     match joiner.poll(now)? {
         Decision::Admitted(admission) => Ok(admission.committed.membership),
         Decision::Founded(first) => Ok(first),
@@ -104,12 +105,12 @@ fn reply(cluster: u64, outcome: JoinOutcome) -> Message {
 
 struct Network {
     joiners: BTreeMap<String, Joiner>,
-    now: u64,
+    now: Instant,
 }
 
 impl Network {
     fn new(joiners: impl IntoIterator<Item = Joiner>) -> Self {
-        let mut network = Self { joiners: BTreeMap::new(), now: 0 };
+        let mut network = Self { joiners: BTreeMap::new(), now: START };
         for joiner in joiners {
             network.start(joiner);
         }
@@ -127,7 +128,7 @@ impl Network {
     /// Runs a round of requests per second for four seconds, and returns a replica's outcome.
     fn run(&mut self, id: u64) -> Result<Membership, JoinError> {
         for _ in 0..4 {
-            self.now += SECOND;
+            self.now = self.now + SECOND;
             for joiner in self.joiners.values_mut() {
                 drop(poll(joiner, self.now));
             }
@@ -216,8 +217,8 @@ fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
 fn cluster_that_is_admitting_the_founder_blocks_a_bootstrap() {
     let outcome_after = |reason| {
         let mut sole = joiner(1, DiskContents::Empty, |settings| settings.members = voters(1));
-        sole.handle(0, reply(CLUSTER, JoinOutcome::Rejected(reason)));
-        poll(&mut sole, 0)
+        sole.handle(START, reply(CLUSTER, JoinOutcome::Rejected(reason)));
+        poll(&mut sole, START)
     };
     for reason in [JoinRejection::InProgress, JoinRejection::StillActive] {
         assert_eq!(outcome_after(reason.clone()), rejected(2, reason));
@@ -232,12 +233,12 @@ fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
             settings.members = vec![Member::voter(1, address)]
         })
     };
-    assert!(poll(&mut sole("127.0.0.1:1"), 0).is_ok());
+    assert!(poll(&mut sole("127.0.0.1:1"), START).is_ok());
     let mut remote = sole("10.0.0.1:1");
-    for now in [SECOND, 3 * SECOND - SECOND / 10] {
+    for now in [START + SECOND, START + 3 * SECOND - SECOND / 10] {
         assert_eq!(poll(&mut remote, now), Err(JoinError::SoleMember));
     }
-    assert!(poll(&mut remote, 3 * SECOND).is_ok());
+    assert!(poll(&mut remote, START + 3 * SECOND).is_ok());
 }
 
 #[test]
@@ -245,7 +246,7 @@ fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
     for is_repairing in [false, true] {
         let mut sole = joiner(1, DiskContents::Empty, |settings| settings.members = voters(1));
         sole.remember(&membership(3), "members".into(), is_repairing);
-        assert!(matches!(poll(&mut sole, 0), Err(JoinError::FormerMembers(..))));
+        assert!(matches!(poll(&mut sole, START), Err(JoinError::FormerMembers(..))));
         assert_eq!(!sole.outbox.is_empty(), is_repairing);
     }
 }
@@ -303,14 +304,14 @@ fn reply_to_an_earlier_process_is_ignored() {
     let pair = |id| joiner(id, DiskContents::Empty, |settings| settings.members = voters(2));
     let mut first = pair(1);
     let mut peer = pair(2);
-    assert_eq!(poll(&mut first, 0), missing(2));
-    peer.handle(0, *first.outbox.remove(0).1);
+    assert_eq!(poll(&mut first, START), missing(2));
+    peer.handle(START, *first.outbox.remove(0).1);
     let reply = *peer.outbox.remove(0).1;
     let mut second = Joiner::new(first.settings.clone(), first.id, false, 2, DiskContents::Empty);
-    second.handle(0, reply.clone());
-    assert_eq!(poll(&mut second, 0), missing(2));
-    first.handle(0, reply);
-    assert!(poll(&mut first, 0).is_ok());
+    second.handle(START, reply.clone());
+    assert_eq!(poll(&mut second, START), missing(2));
+    first.handle(START, reply);
+    assert!(poll(&mut first, START).is_ok());
 }
 
 #[test]
@@ -318,7 +319,7 @@ fn expired_reply_does_not_count() {
     let mut network = Network::new([1, 2].map(empty));
     assert_eq!(network.run(1), missing(3));
     network.joiners.remove("2");
-    network.now += 10 * SECOND;
+    network.now = network.now + 10 * SECOND;
     network.start(empty(3));
     assert_eq!(network.run(1), missing(2));
 }
@@ -360,8 +361,8 @@ fn acceptance_must_list_the_directory_and_match_the_data() {
     let is_admitted = |data, cluster, membership| {
         let committed = SnapshotMeta { membership, ..SnapshotMeta::default() };
         let mut joiner = with_data(1, data);
-        joiner.handle(0, reply(cluster, JoinOutcome::Accepted(committed)));
-        poll(&mut joiner, 0).is_ok()
+        joiner.handle(START, reply(cluster, JoinOutcome::Accepted(committed)));
+        poll(&mut joiner, START).is_ok()
     };
     assert!(is_admitted(DiskContents::Empty, CLUSTER, membership(3)));
     assert!(!is_admitted(DiskContents::Empty, 0, membership(3)));
@@ -380,8 +381,8 @@ fn restored_directory_is_not_admitted_by_a_cluster_from_another_backup() {
             ..SnapshotMeta::default()
         };
         let mut joiner = restored(1, 7);
-        joiner.handle(0, reply(CLUSTER, JoinOutcome::Accepted(committed)));
-        poll(&mut joiner, 0)
+        joiner.handle(START, reply(CLUSTER, JoinOutcome::Accepted(committed)));
+        poll(&mut joiner, START)
     };
     assert_eq!(accepted_by(8), rejected(2, JoinRejection::OtherSettings));
     assert!(accepted_by(7).is_ok());
@@ -415,13 +416,13 @@ fn join_tries_other_addresses_only_after_two_seconds_of_silence() {
         body: Body::Ping(ping.into()),
         ..rejection.clone()
     };
-    for now in (0..=3).map(|seconds| seconds * SECOND) {
+    for now in (0..=3).map(|seconds| START + seconds * SECOND) {
         joiner.handle(now, ping.clone());
         assert_eq!(destinations(&mut joiner, now), ["2"]);
         joiner.handle(now, rejection.clone());
     }
-    assert_eq!(destinations(&mut joiner, 5 * SECOND - SECOND / 10), ["2"]);
+    assert_eq!(destinations(&mut joiner, START + 5 * SECOND - SECOND / 10), ["2"]);
     assert!(joiner.is_rejection_final());
-    assert_eq!(destinations(&mut joiner, 5 * SECOND), ["2", "3", "4"]);
+    assert_eq!(destinations(&mut joiner, START + 5 * SECOND), ["2", "3", "4"]);
     assert!(!joiner.is_rejection_final());
 }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Member, MemberId, Message, ReplicaId};
+use littleraft_core::{Instant, Member, MemberId, Message, ReplicaId};
 
 use self::peer::Peer;
 use crate::config::addresses::{is_same_address, is_valid_address};
@@ -36,7 +36,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const NON_MEMBERS_MAX: usize = 256;
 
-/// The addresses of a replica and of its peers. All times are on the monotonic clock.
+/// The addresses of a replica and of its peers.
 #[derive(Debug)]
 pub(crate) struct AddressBook {
     id: MemberId,
@@ -46,7 +46,7 @@ pub(crate) struct AddressBook {
     recorded: String,
     members: Vec<Member>,
     peers: BTreeMap<MemberId, Peer>,
-    next_round: Option<u64>,
+    next_round: Option<Instant>,
     intervals: Backoff,
 }
 
@@ -117,13 +117,13 @@ impl AddressBook {
     }
 
     /// Returns when [`begin_round`](Self::begin_round) is due.
-    pub(crate) fn deadline(&self) -> Option<u64> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.next_round
     }
 
     /// Adopts the addresses of a membership. Members that have not joined yet are pinged too, so
     /// that an idle replica finds the cluster.
-    pub(crate) fn set_members(&mut self, now: u64, members: &[Member]) {
+    pub(crate) fn set_members(&mut self, now: Instant, members: &[Member]) {
         if members == self.members {
             return;
         }
@@ -151,7 +151,7 @@ impl AddressBook {
 
     /// Returns the pings to send, each with the replica that is expected to reply. An address fails
     /// if it has not replied for `timeout`.
-    pub(crate) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<(MemberId, Ping)> {
+    pub(crate) fn begin_round(&mut self, now: Instant, timeout: Duration) -> Vec<(MemberId, Ping)> {
         let mut targets = Vec::new();
         let mut missing = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.recorded().is_some()) {
@@ -168,7 +168,7 @@ impl AddressBook {
         if missing.is_empty() {
             self.intervals = Backoff::new(PING_INTERVAL, PING_INTERVAL);
         }
-        let interval = self.intervals.advance().as_nanos() as u64;
+        let interval = self.intervals.advance();
         self.next_round = (!targets.is_empty()).then_some(now + interval);
         let ping = |target: Arc<str>| Ping {
             source: source.clone(),
@@ -182,13 +182,13 @@ impl AddressBook {
     /// Handles a ping from a replica of this cluster. Returns the addresses that it is missing.
     pub(crate) fn handle_ping(
         &mut self,
-        now: u64,
+        now: Instant,
         from: MemberId,
         ping: &Ping,
     ) -> Vec<(MemberId, String)> {
         if from != self.id {
             let peer = self.peers.entry(from).or_default();
-            peer.last_contact = now;
+            peer.last_contact = Some(now);
             peer.is_caught_up = ping.is_caught_up;
             self.report(now, from, &ping.source);
             self.limit_non_members();
@@ -199,7 +199,7 @@ impl AddressBook {
     }
 
     /// Handles a reply from `target`. `from` is `None` if the sender belongs to another cluster.
-    pub(crate) fn handle_pong(&mut self, now: u64, from: Option<MemberId>, target: &str) {
+    pub(crate) fn handle_pong(&mut self, now: Instant, from: Option<MemberId>, target: &str) {
         let mut has_failed = false;
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.recorded().is_some()) {
             if Some(*id) == from {
@@ -216,7 +216,7 @@ impl AddressBook {
 
     /// Stores an address at which a known replica may listen. It is tested before it replaces the
     /// recorded one.
-    pub(crate) fn report(&mut self, now: u64, id: MemberId, address: &str) {
+    pub(crate) fn report(&mut self, now: Instant, id: MemberId, address: &str) {
         if is_valid_address(address)
             && let Some(peer) = self.peers.get_mut(&id)
             && peer.report(address)
@@ -227,7 +227,7 @@ impl AddressBook {
     }
 
     /// Records that the transport cannot deliver messages to the current address of `id`.
-    pub(crate) fn handle_unreachable(&mut self, now: u64, id: MemberId) {
+    pub(crate) fn handle_unreachable(&mut self, now: Instant, id: MemberId) {
         if let Some(peer) = self.peers.get_mut(&id)
             && let Some(address) = peer.route().cloned()
             && peer.fail(&address)
@@ -237,9 +237,9 @@ impl AddressBook {
     }
 
     /// Starts the next round now, or after the minimum interval if rounds are already frequent.
-    fn schedule_round(&mut self, now: u64) {
+    fn schedule_round(&mut self, now: Instant) {
         let is_frequent = self.next_round.is_some() && !self.intervals.is_at_limit();
-        let soon = if is_frequent { now + INTERVAL_MIN.as_nanos() as u64 } else { now };
+        let soon = if is_frequent { now + INTERVAL_MIN } else { now };
         self.next_round = Some(self.next_round.map_or(soon, |at| at.min(soon)));
         self.intervals = Backoff::new(INTERVAL_MIN, PING_INTERVAL);
     }

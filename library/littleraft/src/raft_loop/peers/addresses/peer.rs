@@ -1,6 +1,9 @@
 //! The candidate addresses of one replica.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use littleraft_core::Instant;
 
 /// An address at which a replica may listen.
 #[derive(Debug)]
@@ -8,7 +11,7 @@ pub(super) struct CandidateAddress {
     pub(super) address: Arc<str>,
     state: State,
     /// The time of the first ping since the last reply.
-    waiting_since: Option<u64>,
+    waiting_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +45,7 @@ pub(super) struct Peer {
     /// The address of the replica's last reply.
     last_confirmed: Option<Arc<str>>,
     /// The time of the replica's last ping.
-    pub(super) last_contact: u64,
+    pub(super) last_contact: Option<Instant>,
     /// Whether it was caught up at that time.
     pub(super) is_caught_up: bool,
 }
@@ -126,7 +129,7 @@ impl Peer {
 
     /// Returns the addresses to ping now. An address is tested only after all preferred ones have
     /// failed, so a copy of a data directory receives no messages while the original responds.
-    pub(super) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<Arc<str>> {
+    pub(super) fn begin_round(&mut self, now: Instant, timeout: Duration) -> Vec<Arc<str>> {
         let mut targets = Vec::new();
         let mut needs_another = true;
         for candidate in self.candidates_mut() {

@@ -1,20 +1,21 @@
 //! Address books that exchange pings over a network without delay.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use littleraft_core::message::Ping;
-use littleraft_core::{Member, MemberId};
+use littleraft_core::{Instant, Member, MemberId};
 
 use super::{AddressBook, INTERVAL_MIN, NON_MEMBERS_MAX};
 
-const TIMEOUT: u64 = 400_000_000;
+const TIMEOUT: Duration = Duration::from_millis(400);
 const MEMBERS: [(u64, &str); 3] = [(1, "a"), (2, "b"), (3, "c")];
 
 /// The running replicas, by the address at which they listen.
 #[derive(Default)]
 struct Network {
     books: BTreeMap<String, AddressBook>,
-    now: u64,
+    now: Instant,
 }
 
 fn member_id(id: u64) -> MemberId {
@@ -67,7 +68,7 @@ impl Network {
                     }
                 }
             }
-            self.now += INTERVAL_MIN.as_nanos() as u64;
+            self.now = self.now + INTERVAL_MIN;
         }
         all
     }
@@ -169,7 +170,7 @@ fn least_recent_non_member_is_evicted() {
             is_caught_up: false,
             ..Ping::default()
         };
-        network.book("a").handle_ping(id, member_id(id), &ping);
+        network.book("a").handle_ping(Instant::from_nanos(id), member_id(id), &ping);
     }
     let routes = [2, 10, 11].map(|id| network.route("a", id));
     assert_eq!(routes, [Some("b"), None, Some("11")]);

@@ -3,7 +3,7 @@
 //! A member's *latency* is the sum of its round trip to a majority, its sync lag and its apply lag.
 //! A member is *slow* if its median latency exceeds twice the maximum latency of another voter,
 //! which that voter reports in its pings. Because the median is compared with the maximum, members
-//! that are equally erratic rarely trade leadership. All times are in nanoseconds.
+//! that are equally erratic rarely trade leadership.
 
 mod round_trips;
 mod samples;
@@ -14,25 +14,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use littleraft_core::{Input, Member, Now, Raft, ReplicaId, State};
+use littleraft_core::{Input, Instant, Member, Now, Raft, ReplicaId, State};
 
 use self::round_trips::RoundTrips;
-use self::samples::{Lag, Samples, WINDOW};
-use crate::runtime::time::SECOND;
+use self::samples::{INFINITE, Lag, Samples, WINDOW};
 use crate::status::Event;
 
 /// The minimum time between two samples. Pings are more frequent while a member is missing.
-const SAMPLE_INTERVAL_MIN: u64 = 3 * SECOND / 4;
+const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(750);
 /// The number of samples that limit a follower's election timeout.
 const TIMEOUT_SAMPLES: usize = 3;
 /// A difference below the election timeout divided by this (20 ms by default) is ignored.
-const MARGIN_DIVISOR: u64 = 20;
+const MARGIN_DIVISOR: u32 = 20;
 /// The time from an election or a membership change to the next transfer, which renews all samples.
-const TRANSFER_INTERVAL: u64 = WINDOW as u64 * SECOND;
-const BACKOFF_MIN: u64 = 30 * SECOND;
-const BACKOFF_MAX: u64 = 32 * BACKOFF_MIN;
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(WINDOW as u64);
+const BACKOFF_MIN: Duration = Duration::from_secs(30);
+const BACKOFF_MAX: Duration = BACKOFF_MIN.saturating_mul(32);
 /// How long the encoding of a snapshot does not count as apply lag. It may be deadlocked.
-const ENCODING_MAX: u64 = 60 * SECOND;
+const ENCODING_MAX: Duration = Duration::from_secs(60);
 
 /// The measurements of one replica, and the state of its decision.
 #[derive(Default)]
@@ -40,17 +39,16 @@ pub(crate) struct SlowLeaderDetector {
     pub(crate) round_trips: RoundTrips,
     sync: Lag,
     apply: Lag,
-    /// The latency for this replica's pings.
-    pub(crate) reported_latency: Option<u64>,
+    reported_latency: Option<Duration>,
     /// Set by the applier while it encodes a snapshot, which every member does in turn.
     pub(crate) is_encoding: Arc<AtomicBool>,
     /// When that flag was last found to be clear.
-    not_encoding_at: u64,
-    next_sample: u64,
+    not_encoding_at: Instant,
+    next_sample: Instant,
     /// The commit index at the previous sample, which a successor must have reached.
     committed: u64,
     members_version: u64,
-    no_transfer_before: u64,
+    no_transfer_before: Instant,
     backoff: Option<BackoffPeriod>,
 }
 
@@ -58,14 +56,19 @@ pub(crate) struct SlowLeaderDetector {
 /// it may be slow only while it leads.
 #[derive(Clone, Copy)]
 struct BackoffPeriod {
-    latency: u64,
-    duration: u64,
-    until: u64,
+    latency: Duration,
+    duration: Duration,
+    until: Instant,
 }
 
 impl SlowLeaderDetector {
+    /// Returns the latency for this replica's pings, in nanoseconds.
+    pub(crate) fn reported_latency(&self) -> Option<u64> {
+        self.reported_latency.map(|latency| latency.as_nanos() as u64)
+    }
+
     /// Tracks the progress of the disk and the state machine.
-    pub(crate) fn observe(&mut self, now: u64, raft: &Raft) {
+    pub(crate) fn observe(&mut self, now: Instant, raft: &Raft) {
         let mut applicable = raft.commit_index().min(raft.durable_index());
         if !self.is_encoding.load(Ordering::Relaxed) {
             self.not_encoding_at = now;
@@ -94,7 +97,7 @@ impl SlowLeaderDetector {
 
         let backoff = self.backoff.filter(|backoff| now.monotonic < backoff.until);
         let highest = self.latency(raft, |samples| samples.max_of_last(WINDOW));
-        let highest = highest.max(backoff.map_or(0, |backoff| backoff.latency));
+        let highest = backoff.map_or(highest, |backoff| highest.max(backoff.latency));
         let could_lead = raft.is_eligible_to_lead() && !self.is_encoding.load(Ordering::Relaxed);
         self.reported_latency = could_lead.then_some(highest);
 
@@ -118,28 +121,29 @@ impl SlowLeaderDetector {
         let round_trip = self.round_trips.quorum_round_trip(raft, raft.leader(), recent);
         // An ineligible replica has no limit, because it would only return the leadership.
         let limit = raft.is_eligible_to_lead().then_some(round_trip);
-        raft.step(now, Input::PeerRoundTrip(limit.map(Duration::from_nanos)));
+        raft.step(now, Input::PeerRoundTrip(limit));
     }
 
     /// Returns a statistic of this replica's latency. The apply lag counts only beyond an election
     /// timeout, because a short backlog is normal under load, and does not delay commits.
-    fn latency(&self, raft: &Raft, statistic: fn(&Samples) -> u64) -> u64 {
-        let apply_lag = statistic(&self.apply.samples).saturating_sub(configured_timeout(raft));
-        let lag = statistic(&self.sync.samples).saturating_add(apply_lag);
-        lag.saturating_add(self.round_trips.quorum_round_trip(raft, None, statistic))
+    fn latency(&self, raft: &Raft, statistic: fn(&Samples) -> Duration) -> Duration {
+        let apply_lag =
+            statistic(&self.apply.samples).saturating_sub(raft.config().timing.election);
+        let round_trip = self.round_trips.quorum_round_trip(raft, None, statistic);
+        INFINITE.min(round_trip + statistic(&self.sync.samples) + apply_lag)
     }
 
     /// Returns the voter with the highest priority among those that are clearly faster than `own`.
-    fn faster_voter(&self, raft: &Raft, own: u64) -> Option<ReplicaId> {
+    fn faster_voter(&self, raft: &Raft, own: Duration) -> Option<ReplicaId> {
         let membership = raft.membership();
         let priority = membership.member(raft.config().id.replica)?.priority;
         let distance = self.round_trips.quorum_round_trip(raft, None, Samples::min);
-        let margin = configured_timeout(raft) / MARGIN_DIVISOR;
+        let margin = raft.config().timing.election / MARGIN_DIVISOR;
         let rank = |member: &Member| {
             let latency = self.round_trips.latency(member.member_id())?;
             // A distant member is healthy, so its priority takes precedence.
             let is_preferred = priority > member.priority;
-            let baseline = latency.max(if is_preferred { distance } else { 0 });
+            let baseline = if is_preferred { latency.max(distance) } else { latency };
             let is_faster = own.saturating_sub(margin) / 2 > baseline;
             let rank = (member.priority, Reverse(latency), member.id);
             (is_faster && self.could_take_over(raft, member)).then_some(rank)
@@ -157,7 +161,13 @@ impl SlowLeaderDetector {
         raft.membership().may_lead(id) && (is_caught_up || raft.state() != State::Leader)
     }
 
-    fn transfer(&mut self, now: Now, raft: &mut Raft, successor: ReplicaId, latency: u64) -> Event {
+    fn transfer(
+        &mut self,
+        now: Now,
+        raft: &mut Raft,
+        successor: ReplicaId,
+        latency: Duration,
+    ) -> Event {
         let previous = self.backoff.filter(|last| now.monotonic < last.until + BACKOFF_MAX);
         let duration = previous.map_or(BACKOFF_MIN, |last| BACKOFF_MAX.min(2 * last.duration));
         self.backoff = Some(BackoffPeriod { latency, duration, until: now.monotonic + duration });
@@ -166,14 +176,10 @@ impl SlowLeaderDetector {
         raft.step(now, Input::TransferToFaster(successor));
         let round_trip = self.round_trips.quorum_round_trip(raft, None, Samples::median);
         Event::SlowLeader {
-            round_trip: Duration::from_nanos(round_trip),
-            sync_lag: Duration::from_nanos(self.sync.samples.median()),
-            apply_lag: Duration::from_nanos(self.apply.samples.median()),
+            round_trip,
+            sync_lag: self.sync.samples.median(),
+            apply_lag: self.apply.samples.median(),
             successor,
         }
     }
-}
-
-fn configured_timeout(raft: &Raft) -> u64 {
-    raft.config().timing.election.as_nanos() as u64
 }

@@ -1,18 +1,17 @@
-//! The round trips to the other members, as measured by pings. Times are in nanoseconds.
+//! The round trips to the other members, as measured by pings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use littleraft_core::message::Ping;
-use littleraft_core::{MemberId, Raft};
+use littleraft_core::{Instant, MemberId, Raft};
 
-use super::samples::Samples;
-use crate::runtime::time::SECOND;
+use super::samples::{INFINITE, Samples};
 
 /// The silence after which a member's reported latency is outdated.
-const SILENCE_MAX: u64 = 3 * SECOND;
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The time that a large message (32 KiB or more) takes at the lowest supported bandwidth.
-const LARGE_TRANSFER: u64 = 2 * SECOND;
+const LARGE_TRANSFER: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct RoundTrips(BTreeMap<MemberId, RoundTrip>);
@@ -21,19 +20,19 @@ pub(crate) struct RoundTrips(BTreeMap<MemberId, RoundTrip>);
 struct RoundTrip {
     round_trips: Samples,
     /// The latest round trip of this replica's pings.
-    measured: u64,
+    measured: Duration,
     /// The same for the peer's pings. A throttled process cannot observe its own pauses, because it
     /// sends pings only while it runs.
-    reported: u64,
+    reported: Duration,
     /// The time of the first ping since the last reply.
-    waiting_since: Option<u64>,
+    waiting_since: Option<Instant>,
     /// See [`Ping::latency`].
-    latency: Option<u64>,
+    latency: Option<Duration>,
 }
 
 impl RoundTrips {
     /// Records a ping, and returns the round trip to report in it.
-    pub(crate) fn record_ping(&mut self, now: u64, to: MemberId) -> u64 {
+    pub(crate) fn record_ping(&mut self, now: Instant, to: MemberId) -> Duration {
         let link = self.0.entry(to).or_default();
         link.waiting_since.get_or_insert(now);
         link.measured
@@ -42,29 +41,29 @@ impl RoundTrips {
     pub(crate) fn handle_ping(&mut self, from: MemberId, ping: &Ping) {
         if let Some(link) = self.0.get_mut(&from) {
             link.reported = ping.round_trip;
-            link.latency = ping.latency;
+            link.latency = ping.latency.map(Duration::from_nanos);
         }
     }
 
     /// Records the reply to a ping, and returns its round trip.
     pub(crate) fn handle_pong(
         &mut self,
-        now: u64,
+        now: Instant,
         from: MemberId,
         ping: &Ping,
     ) -> Option<Duration> {
-        let link = self.0.get_mut(&from)?;
-        link.measured = now.checked_sub(ping.sent)?;
+        let link = self.0.get_mut(&from).filter(|_| ping.sent <= now)?;
+        link.measured = now - ping.sent;
         link.waiting_since = None;
-        Some(Duration::from_nanos(link.measured))
+        Some(link.measured)
     }
 
-    pub(super) fn sample(&mut self, now: u64, raft: &Raft) {
+    pub(super) fn sample(&mut self, now: Instant, raft: &Raft) {
         self.0.retain(|id, _| raft.membership().contains(*id));
         // Large messages would fill the queues of any leader, so they must not raise the samples.
         let is_busy = raft.followers().any(|peer| peer.transfer_until > now + LARGE_TRANSFER);
         for link in self.0.values_mut() {
-            let silence = link.waiting_since.map_or(0, |since| now - since);
+            let silence = link.waiting_since.map_or(Duration::ZERO, |since| now - since);
             link.measured = link.measured.max(silence);
             if silence > SILENCE_MAX {
                 link.latency = None;
@@ -78,7 +77,7 @@ impl RoundTrips {
     }
 
     /// Returns the latency that a member has reported, if it could lead.
-    pub(super) fn latency(&self, id: MemberId) -> Option<u64> {
+    pub(super) fn latency(&self, id: MemberId) -> Option<Duration> {
         self.0.get(&id)?.latency
     }
 
@@ -87,14 +86,14 @@ impl RoundTrips {
         &self,
         raft: &Raft,
         excluded: Option<MemberId>,
-        statistic: impl Fn(&Samples) -> u64,
-    ) -> u64 {
+        statistic: impl Fn(&Samples) -> Duration,
+    ) -> Duration {
         let round_trip = |id| match self.0.get(&id) {
-            _ if id == raft.config().id => 0,
+            _ if id == raft.config().id => Duration::ZERO,
             Some(link) if Some(id) != excluded => statistic(&link.round_trips),
-            _ => u64::MAX,
+            _ => INFINITE,
         };
-        // A quorum selects the highest values, so negate the round trips.
-        !raft.membership().reached_by_quorum(|id| !round_trip(id))
+        // A quorum selects the highest values, so reverse the order of the round trips.
+        INFINITE - raft.membership().reached_by_quorum(|id| INFINITE - round_trip(id))
     }
 }
