@@ -38,8 +38,8 @@ pub enum Input {
     /// transit, the proposal later appears either in a [`Write`](crate::Write), as an entry with
     /// this number, or in [`Outputs::rejected`](crate::Outputs::rejected).
     Propose {
-        /// A unique proposal number; see [`prefix_of`](crate::prefix_of). Numbers with the same
-        /// prefix must increase.
+        /// A unique number from a [`NumberGenerator`](crate::NumberGenerator). Numbers with the
+        /// same prefix must increase.
         number: u64,
         /// The proposal.
         proposal: Proposal,

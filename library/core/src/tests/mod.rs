@@ -4,4 +4,5 @@ mod chunks;
 #[cfg(debug_assertions)]
 mod invariants;
 mod log;
+mod number_generator;
 mod quorum;
