@@ -120,9 +120,14 @@ impl Proposal {
         Self { kind, checksum, payload, after: 0, members_version: None }
     }
 
-    /// Creates a proposal for a state machine command.
-    pub fn command(checksum: u32, payload: Bytes) -> Self {
-        Self::new(EntryKind::Command, checksum, payload)
+    /// Creates a proposal for a state machine command, and computes its checksum. For high
+    /// throughput, pass a hardware-accelerated checksum to [`new`](Self::new) instead.
+    pub fn command(payload: impl Into<Bytes>) -> Self {
+        Self::with_checksum(EntryKind::Command, payload.into())
+    }
+
+    pub(crate) fn with_checksum(kind: EntryKind, payload: Bytes) -> Self {
+        Self::new(kind, crc32c(&payload), payload)
     }
 
     /// Creates a proposal for an empty entry.
@@ -134,6 +139,20 @@ impl Proposal {
     pub fn changes(changes: &Vec<Change>) -> Self {
         Self::new(EntryKind::Membership, 0, changes.to_bytes())
     }
+}
+
+/// Computes a CRC-32C bit by bit, because the crate `crc32c` needs `std`.
+fn crc32c(payload: &[u8]) -> u32 {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let mut crc = u32::MAX;
+    for &byte in payload {
+        crc ^= u32::from(byte);
+        for _ in 0..8 {
+            let mask = if crc & 1 == 1 { POLYNOMIAL } else { 0 };
+            crc = (crc >> 1) ^ mask;
+        }
+    }
+    !crc
 }
 
 /// A membership change.

@@ -74,7 +74,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let tcp = listener.start(player.clone())?;
         let _ = player.tcp.set(tcp);
     }
-    let forward = Forward { number: 1, proposal: Proposal::command(0, vec![7; 64].into()) };
+    let forward = Forward { number: 1, proposal: Proposal::command(vec![7; 64]) };
     let message = Message {
         cluster: 1,
         from: MemberId::new(1, 1),

@@ -131,7 +131,7 @@ impl Request {
     fn into_input(self) -> Option<Input> {
         let propose = |number: u8, proposal| Input::Propose { number: number.into(), proposal };
         Some(match self {
-            Self::Command(number) => propose(number, Proposal::command(0, Bytes::new())),
+            Self::Command(number) => propose(number, Proposal::command(Bytes::new())),
             Self::Propose(number, proposal) => propose(number, proposal.0?),
             Self::Change(number, change) => propose(number, Proposal::changes(&vec![change.0?])),
             Self::Compact(index) => Input::Compact(index.into()),

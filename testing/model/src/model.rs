@@ -280,7 +280,7 @@ impl Cluster {
             Action::Propose(id) => {
                 state.budget.proposals -= 1;
                 let payload = Bytes::copy_from_slice(&[state.budget.proposals]);
-                state.propose(*id, Proposal::command(0, payload));
+                state.propose(*id, Proposal::command(payload));
             }
             Action::Change(id, change) => {
                 state.budget.changes -= 1;

@@ -311,7 +311,7 @@ impl World {
         let after = words.option("after").and_then(ticket_of);
         let proposal = Proposal {
             after: after.map_or(0, |ticket| self.number(words, ticket as u64)),
-            ..Proposal::command(0, payload)
+            ..Proposal::command(payload)
         };
         let number = self.number(words, ticket);
         self.step(words.id(1), Input::Propose { number, proposal });

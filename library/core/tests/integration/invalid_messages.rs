@@ -198,10 +198,8 @@ fn entries_conflicting_with_committed_ones_are_not_verified() {
 #[test]
 fn acknowledgment_beyond_the_log_is_ignored() {
     let mut replica = TestReplica::leading();
-    replica.step(Input::Propose {
-        number: 1,
-        proposal: Proposal::command(0, Bytes::from_static(b"x")),
-    });
+    replica
+        .step(Input::Propose { number: 1, proposal: Proposal::command(Bytes::from_static(b"x")) });
     let term = replica.raft.term();
     let last = replica.raft.last().index;
     for index in [last + 1, last + 1_000_000, u64::MAX] {
@@ -374,7 +372,7 @@ impl Generator {
             }),
             8 => Body::Forward(Forward {
                 number,
-                proposal: Proposal::command(0, Bytes::from_static(b"x")),
+                proposal: Proposal::command(Bytes::from_static(b"x")),
             }),
             9 => Body::ForwardRejected(number, Rejection::Busy),
             _ => match self.below(11) {
@@ -438,7 +436,7 @@ fn no_message_causes_a_panic() {
                 0 => replica.step(Input::Wake),
                 1 => replica.step(Input::Propose {
                     number: ticket,
-                    proposal: Proposal::command(0, Bytes::from_static(b"x")),
+                    proposal: Proposal::command(Bytes::from_static(b"x")),
                 }),
                 2 => replica.step(Input::Read(ticket)),
                 _ => {

@@ -291,7 +291,7 @@ fn busy_leader(shift: u64) -> Raft {
     raft.step(now, Input::Wake);
     let payload = Bytes::from_static(b"x");
     let number = 1;
-    let proposal = Proposal::command(7, payload);
+    let proposal = Proposal::command(payload);
     raft.step(now, Input::Propose { number, proposal });
     raft.step(now, Input::TransferLeadership(None));
     raft.step(now, Input::Read(2));
@@ -366,7 +366,7 @@ fn pending_apply_batches_are_bounded() {
     let mut waiting = elect(&mut raft, now);
     let mut ends = Vec::new();
     for number in 1..=50 {
-        let proposal = Proposal::command(0, Bytes::new());
+        let proposal = Proposal::command(Bytes::new());
         raft.step(now, Input::Propose { number, proposal });
         // Replica 2 and the disk are fast. Only the state machine is slow.
         loop {
@@ -484,7 +484,7 @@ fn wall_clock_jumps_affect_only_timestamps() {
         for (wall, number) in walls.into_iter().zip(1..) {
             let now = Now { monotonic, cluster: ClusterTime::from_nanos(wall) };
             raft.step(now, Input::Wake);
-            let proposal = Proposal::command(0, Bytes::new());
+            let proposal = Proposal::command(Bytes::new());
             raft.step(now, Input::Propose { number, proposal });
             let out = raft.outputs(now);
             let write = out.write.expect("proposal should cause a write");

@@ -224,7 +224,7 @@ fn prefix_collision_changes_the_prefix() {
     let pending = follower.propose("ours");
     let _pending = follower.propose("next");
     let [ours, next] = follower.forwarded(["ours", "next"]);
-    let proposal = littleraft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
+    let proposal = littleraft_core::Proposal::command("theirs");
     follower.append(&[&Forward { proposal, ..ours }], 1);
     assert!(!pending.is_ready());
     // The first rejection is lost.

@@ -114,8 +114,7 @@ impl Leader {
             // The initial state is part of the first entry, so no log can have commands without it.
             payload = [&payload[..], &server.config.initial_state].concat().into();
         }
-        let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
-        self.append(server, number, proposal);
+        self.append(server, number, Proposal::with_checksum(EntryKind::Membership, payload));
         for id in next.ids().filter(|id| *id != server.config.id) {
             let progress = self.peers.entry(id);
             progress.or_insert_with(|| Progress::new(last, Link::new(now)));
@@ -170,18 +169,4 @@ impl Leader {
         });
         waiting.map(|learner| membership.promotion(learner.id)).collect()
     }
-}
-
-/// Computes a CRC-32C bit by bit, which is fast enough because memberships are rare and short.
-fn crc32c(payload: &[u8]) -> u32 {
-    const POLYNOMIAL: u32 = 0x82f6_3b78;
-    let mut crc = u32::MAX;
-    for &byte in payload {
-        crc ^= u32::from(byte);
-        for _ in 0..8 {
-            let mask = if crc & 1 == 1 { POLYNOMIAL } else { 0 };
-            crc = (crc >> 1) ^ mask;
-        }
-    }
-    !crc
 }

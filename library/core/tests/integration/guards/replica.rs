@@ -219,6 +219,6 @@ impl Replica {
     }
 
     pub fn propose_command(&mut self) {
-        self.propose(Proposal::command(0, Bytes::new()));
+        self.propose(Proposal::command(Bytes::new()));
     }
 }
