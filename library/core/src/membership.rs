@@ -1,5 +1,6 @@
 //! Queries and changes of a [`Membership`]. The protocol is in `thesis/membership`.
 
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -16,6 +17,15 @@ impl Membership {
         let mut members: Vec<Member> = members.into_iter().collect();
         members.sort_by_key(|member| member.id);
         Self { version: 1, members, ..Self::default() }
+    }
+
+    /// Returns the membership of a new cluster whose voters and their data directories are known
+    /// in advance. The address of each member is its replica id.
+    pub fn of_voters(ids: impl IntoIterator<Item = MemberId>) -> Self {
+        Self::initial(ids.into_iter().map(|id| Member {
+            directory_id: Some(id.directory_id),
+            ..Member::voter(id.replica, id.replica.to_string())
+        }))
     }
 
     /// Returns the member with this id.

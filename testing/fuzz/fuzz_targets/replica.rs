@@ -12,7 +12,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use littleraft_core::message::{Body, Content, InstallSnapshot};
 use littleraft_core::{
-    Change, ClusterTime, Codec, Config, Identity, Input, LogId, Member, Membership, Message, Now,
+    Change, ClusterTime, Codec, Config, Identity, Input, LogId, MemberId, Membership, Message, Now,
     Outputs, Proposal, Raft, ReplicaId, Restored, SnapshotMeta,
 };
 use littleraft_fuzz::{Corruption, Decoded};
@@ -152,9 +152,8 @@ fn new_replica(id: u64) -> Raft {
 }
 
 fn snapshot_meta(position: LogId) -> SnapshotMeta {
-    let members =
-        (1..=REPLICAS).map(|id| Member { directory_id: Some(id), ..Member::voter(id, "") });
-    SnapshotMeta { position, membership: Membership::initial(members), terms: Vec::new() }
+    let membership = Membership::of_voters((1..=REPLICAS).map(|id| MemberId::new(id, id)));
+    SnapshotMeta { position, membership, terms: Vec::new() }
 }
 
 /// Returns the only chunk of an empty snapshot.

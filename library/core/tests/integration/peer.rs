@@ -1,7 +1,7 @@
 //! Helpers for tests with a single replica.
 
 use littleraft_core::message::Body;
-use littleraft_core::{Config, Identity, Member, MemberId, Membership, Message, ReplicaId};
+use littleraft_core::{Config, Identity, MemberId, Membership, Message, ReplicaId};
 
 /// Returns the first data directory of a replica.
 pub fn member_id(id: u64) -> MemberId {
@@ -17,10 +17,7 @@ pub fn config(id: u64) -> Config {
 
 /// Returns the first membership of a cluster with these voters.
 pub fn voters(ids: impl IntoIterator<Item = u64>) -> Membership {
-    Membership::initial(ids.into_iter().map(|id| Member {
-        directory_id: Some(member_id(id).directory_id),
-        ..Member::voter(id, id.to_string())
-    }))
+    Membership::of_voters(ids.into_iter().map(member_id))
 }
 
 /// Returns a message from replica `from` to replica 1.
