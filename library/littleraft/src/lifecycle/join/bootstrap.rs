@@ -16,9 +16,10 @@ use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
 use littleraft_core::message::Ping;
 use littleraft_core::{Instant, Member, Membership, ReplicaId};
 
-use super::joiner::{DiskContents, Joiner, PEERS_MAX};
+use super::applicant::{Applicant, DiskContents};
+use super::discovery::{Discovery, PEERS_MAX};
 use crate::config::addresses::{is_local, is_same_address, is_valid_address, settings_hash};
-use crate::config::join::{JoinMode, JoinSettings};
+use crate::config::join::JoinMode;
 use crate::error::JoinError;
 use crate::runtime::time::PING_INTERVAL;
 
@@ -40,7 +41,7 @@ pub(super) struct Bootstrap {
 }
 
 impl Bootstrap {
-    pub(super) fn new(settings: &JoinSettings, data: &DiskContents) -> Self {
+    pub(super) fn new(Applicant { settings, data, .. }: &Applicant) -> Self {
         let (members, token_hash) = match data {
             DiskContents::Restored(first) => (first.members.clone(), Some(first.token_hash)),
             DiskContents::Corrupt(_) => (Vec::new(), settings.token_hash()),
@@ -60,6 +61,192 @@ impl Bootstrap {
         if ping.settings_hash == self.settings_hash() {
             self.existing = Some((now, ping.source.clone()));
         }
+    }
+
+    /// Gives an idle replica its initial members.
+    pub(super) fn initialize(&mut self, own: &Applicant, members: Vec<Member>) {
+        if own.is_idle() {
+            self.members = members;
+            self.is_adopted = false;
+        }
+    }
+
+    /// Returns whether this replica's state may become the initial state of a cluster.
+    pub(super) fn may_import(&self, own: &Applicant) -> bool {
+        let is_undecided = own.is_idle() && self.members.is_empty();
+        own.settings.imports && (is_undecided || self.is_founder(own))
+    }
+
+    /// Answers the request of another replica that has not entered a cluster.
+    pub(super) fn answer(
+        &mut self,
+        now: Instant,
+        own: &Applicant,
+        peers: &Discovery,
+        request: &JoinRequest,
+    ) -> JoinOutcome {
+        if let DiskContents::Corrupt(_) = own.data {
+            return JoinOutcome::Rejected(JoinRejection::Repairing);
+        }
+        if !self.adopt(own, request) {
+            return JoinOutcome::Rejected(JoinRejection::OtherSettings);
+        }
+        // A replica that a new cluster would deprive of its state must not count as empty.
+        let has_state = matches!(own.data, DiskContents::StateOnly(_) | DiskContents::Unreplicated);
+        if has_state && !(own.settings.imports && self.is_founder(own)) {
+            return JoinOutcome::Rejected(JoinRejection::NotReady);
+        }
+        let is_ready = !self.members.is_empty() && self.check_ready(now, own, peers).is_ok();
+        JoinOutcome::NoCluster {
+            settings_hash: is_ready.then(|| self.settings_hash()),
+            initial_state: self.initial_state(own),
+        }
+    }
+
+    /// Makes an idle replica adopt initial members that include it. Returns `false` if they name
+    /// its id, but don't match its settings.
+    fn adopt(&mut self, own: &Applicant, request: &JoinRequest) -> bool {
+        let members = &request.initial_members;
+        if !own.is_idle() || !self.given_members().is_empty() {
+            return true;
+        }
+        let Some(listed) = members.iter().find(|member| member.id == own.id.replica) else {
+            return true;
+        };
+        let is_acceptable = request.token_hash == self.token_hash
+            && listed.witness == own.is_witness
+            && is_same_address(&listed.address, &own.settings.address)
+            && members.len() <= PEERS_MAX
+            && members.iter().all(|member| is_valid_address(&member.address));
+        if is_acceptable {
+            self.members = members.clone();
+            self.is_adopted = true;
+        }
+        is_acceptable
+    }
+
+    /// Returns the first membership if this replica may create the cluster now, and the reason why
+    /// it must wait otherwise. Returns `None` if it has no initial members.
+    pub(super) fn try_bootstrap(
+        &mut self,
+        now: Instant,
+        own: &Applicant,
+        peers: &Discovery,
+    ) -> Option<Result<Membership, JoinError>> {
+        let founder = self.founder()?;
+        let first = self.first_membership(own, peers).map_err(|error| match error {
+            // Prefer this replica's own reason, because the peer may be blocked by the same one.
+            JoinError::Rejected { reason: JoinRejection::NotReady, .. } => {
+                self.check_ready(now, own, peers).err().unwrap_or(error)
+            }
+            JoinError::MissingMembers(_) => self.check_pings(now).err().unwrap_or(error),
+            _ => error,
+        });
+        Some(first.and_then(|first| {
+            self.check_ready(now, own, peers)?;
+            if founder != own.id.replica {
+                return Err(JoinError::MissingMembers(vec![founder]));
+            }
+            Ok(first)
+        }))
+    }
+
+    /// Returns the initial members with their directories, if all agree. It has no cluster id yet.
+    fn first_membership(
+        &self,
+        own: &Applicant,
+        peers: &Discovery,
+    ) -> Result<Membership, JoinError> {
+        let mut members = Vec::new();
+        let mut missing = Vec::new();
+        for member in &self.members {
+            let directory_id = self.directory_of(member.id, own, peers)?;
+            if directory_id.is_none() {
+                missing.push(member.id);
+            }
+            members.push(Member {
+                directory_id,
+                witness: member.witness,
+                ..Member::voter(member.id, &member.address)
+            });
+        }
+        if !missing.is_empty() {
+            return Err(if let DiskContents::Restored(_) = own.data {
+                JoinError::IncompleteRestore(missing)
+            } else {
+                JoinError::MissingMembers(missing)
+            });
+        }
+        Ok(Membership {
+            token_hash: self.token_hash.unwrap_or(0),
+            settings_hash: self.initial_state(own).unwrap_or(self.settings_hash()),
+            ..Membership::initial(members)
+        })
+    }
+
+    /// Returns the directory id of an initial member, or `None` if it has not replied.
+    fn directory_of(
+        &self,
+        id: ReplicaId,
+        own: &Applicant,
+        peers: &Discovery,
+    ) -> Result<Option<u64>, JoinError> {
+        if id == own.id.replica {
+            return Ok(Some(own.id.directory_id));
+        }
+        let Some(reply) = peers.replies.get(&id) else {
+            return Ok(None);
+        };
+        // The founder supplies the initial state, so each other member must expect either the same
+        // state or none.
+        let is_compatible = |state: Option<u64>| {
+            !self.is_founder(own) || state.is_none() || state == self.initial_state(own)
+        };
+        let reason = match reply.outcome {
+            JoinOutcome::NoCluster { settings_hash: Some(hash), initial_state } => {
+                if hash == self.settings_hash() && is_compatible(initial_state) {
+                    return Ok(Some(reply.directory_id));
+                }
+                JoinRejection::OtherSettings
+            }
+            JoinOutcome::Rejected(ref reason) => reason.clone(),
+            _ => JoinRejection::NotReady,
+        };
+        Err(JoinError::Rejected { by: id, reason })
+    }
+
+    /// Checks that a new cluster would not hide any existing data.
+    fn check_ready(
+        &mut self,
+        now: Instant,
+        own: &Applicant,
+        peers: &Discovery,
+    ) -> Result<(), JoinError> {
+        match own.data {
+            // A restore is the operator's decision to abandon the existing cluster.
+            DiskContents::Restored(_) => return Ok(()),
+            DiskContents::StateOnly(_) if !self.may_import(own) => {
+                return Err(JoinError::StateWithoutLog);
+            }
+            DiskContents::Unreplicated if !self.may_import(own) => {
+                return Err(JoinError::ExistingState);
+            }
+            _ => {}
+        }
+        peers.check_former_members(own.id.replica)?;
+        self.check_pings(now)
+    }
+
+    /// Identifies the backup or the import that this replica expects the cluster to start with.
+    fn initial_state(&self, own: &Applicant) -> Option<u64> {
+        match &own.data {
+            DiskContents::Restored(first) => Some(first.settings_hash),
+            _ => own.settings.imports.then(|| self.settings_hash()),
+        }
+    }
+
+    pub(super) fn is_founder(&self, own: &Applicant) -> bool {
+        self.founder() == Some(own.id.replica)
     }
 
     /// Checks that no cluster with the same settings is running, as far as pings show.
@@ -82,194 +269,5 @@ impl Bootstrap {
 
     fn founder(&self) -> Option<ReplicaId> {
         self.members.iter().filter(|member| !member.witness).map(|member| member.id).min()
-    }
-}
-
-impl Joiner {
-    /// Gives an idle replica its initial members.
-    pub(crate) fn initialize(&mut self, members: Vec<Member>) {
-        if self.is_idle() {
-            self.bootstrap.members = members;
-            self.bootstrap.is_adopted = false;
-        }
-    }
-
-    /// Returns whether this replica's state may become the initial state of a cluster.
-    pub(crate) fn may_import(&self) -> bool {
-        let is_undecided = self.is_idle() && self.bootstrap.members.is_empty();
-        self.settings.imports && (is_undecided || self.is_founder())
-    }
-
-    /// Returns whether any other replica could admit this one.
-    pub(crate) fn may_have_peers(&self) -> bool {
-        self.settings.mode != JoinMode::Bootstrap
-            || self.bootstrap.members.len() > 1
-            || !self.former.members.is_empty()
-    }
-
-    /// Answers the request of another replica that has not entered a cluster.
-    pub(super) fn answer(&mut self, now: Instant, request: &JoinRequest) -> JoinOutcome {
-        if let DiskContents::Corrupt(_) = self.data {
-            return JoinOutcome::Rejected(JoinRejection::Repairing);
-        }
-        if !self.adopt(request) {
-            return JoinOutcome::Rejected(JoinRejection::OtherSettings);
-        }
-        // A replica that a new cluster would deprive of its state must not count as empty.
-        let has_state =
-            matches!(self.data, DiskContents::StateOnly(_) | DiskContents::Unreplicated);
-        if has_state && !(self.settings.imports && self.is_founder()) {
-            return JoinOutcome::Rejected(JoinRejection::NotReady);
-        }
-        let is_ready = !self.bootstrap.members.is_empty() && self.check_ready(now).is_ok();
-        JoinOutcome::NoCluster {
-            settings_hash: is_ready.then(|| self.bootstrap.settings_hash()),
-            initial_state: self.initial_state(),
-        }
-    }
-
-    /// Makes an idle replica adopt initial members that include it. Returns `false` if they name
-    /// its id, but don't match its settings.
-    fn adopt(&mut self, request: &JoinRequest) -> bool {
-        let members = &request.initial_members;
-        if !self.is_idle() || !self.bootstrap.given_members().is_empty() {
-            return true;
-        }
-        let Some(own) = members.iter().find(|member| member.id == self.id.replica) else {
-            return true;
-        };
-        let is_acceptable = request.token_hash == self.bootstrap.token_hash
-            && own.witness == self.is_witness
-            && is_same_address(&own.address, &self.settings.address)
-            && members.len() <= PEERS_MAX
-            && members.iter().all(|member| is_valid_address(&member.address));
-        if is_acceptable {
-            self.bootstrap.members = members.clone();
-            self.bootstrap.is_adopted = true;
-        }
-        is_acceptable
-    }
-
-    /// Returns the first membership if this replica may create the cluster now, and the reason why
-    /// it must wait otherwise. Returns `None` if it has no initial members.
-    pub(super) fn try_bootstrap(&mut self, now: Instant) -> Option<Result<Membership, JoinError>> {
-        let founder = self.bootstrap.founder()?;
-        let first = self.first_membership().map_err(|error| match error {
-            // Prefer this replica's own reason, because the peer may be blocked by the same one.
-            JoinError::Rejected { reason: JoinRejection::NotReady, .. } => {
-                self.check_ready(now).err().unwrap_or(error)
-            }
-            JoinError::MissingMembers(_) => self.bootstrap.check_pings(now).err().unwrap_or(error),
-            _ => error,
-        });
-        Some(first.and_then(|first| {
-            self.check_ready(now)?;
-            if founder != self.id.replica {
-                return Err(JoinError::MissingMembers(vec![founder]));
-            }
-            Ok(first)
-        }))
-    }
-
-    /// Returns the initial members with their directories, if all agree. The cluster id is zero
-    /// unless a restore has supplied it.
-    fn first_membership(&self) -> Result<Membership, JoinError> {
-        let mut members = Vec::new();
-        let mut missing = Vec::new();
-        for member in &self.bootstrap.members {
-            let directory_id = self.directory_of(member.id)?;
-            if directory_id.is_none() {
-                missing.push(member.id);
-            }
-            members.push(Member {
-                directory_id,
-                witness: member.witness,
-                ..Member::voter(member.id, &member.address)
-            });
-        }
-        let is_restored = matches!(self.data, DiskContents::Restored(_));
-        if !missing.is_empty() {
-            return Err(if is_restored {
-                JoinError::IncompleteRestore(missing)
-            } else {
-                JoinError::MissingMembers(missing)
-            });
-        }
-        Ok(Membership {
-            cluster: if is_restored { self.cluster() } else { 0 },
-            token_hash: self.bootstrap.token_hash.unwrap_or(0),
-            settings_hash: self.initial_state().unwrap_or(self.bootstrap.settings_hash()),
-            ..Membership::initial(members)
-        })
-    }
-
-    /// Returns the directory id of an initial member, or `None` if it has not replied.
-    fn directory_of(&self, id: ReplicaId) -> Result<Option<u64>, JoinError> {
-        if id == self.id.replica {
-            return Ok(Some(self.id.directory_id));
-        }
-        let Some(reply) = self.replies.get(&id) else {
-            return Ok(None);
-        };
-        // The founder supplies the initial state, so each other member must expect either the same
-        // state or none.
-        let is_compatible = |state: Option<u64>| {
-            !self.is_founder() || state.is_none() || state == self.initial_state()
-        };
-        let reason = match reply.outcome {
-            JoinOutcome::NoCluster { settings_hash: Some(hash), initial_state } => {
-                if hash == self.bootstrap.settings_hash() && is_compatible(initial_state) {
-                    return Ok(Some(reply.directory_id));
-                }
-                JoinRejection::OtherSettings
-            }
-            JoinOutcome::Rejected(ref reason) => reason.clone(),
-            _ => JoinRejection::NotReady,
-        };
-        Err(JoinError::Rejected { by: id, reason })
-    }
-
-    /// Checks that a new cluster would not hide any existing data.
-    fn check_ready(&mut self, now: Instant) -> Result<(), JoinError> {
-        match self.data {
-            // A restore is the operator's decision to abandon the existing cluster.
-            DiskContents::Restored(_) => return Ok(()),
-            DiskContents::StateOnly(_) if !self.may_import() => {
-                return Err(JoinError::StateWithoutLog);
-            }
-            DiskContents::Unreplicated if !self.may_import() => {
-                return Err(JoinError::ExistingState);
-            }
-            _ => {}
-        }
-        let may_have_data = |id: &ReplicaId| {
-            let outcome = self.replies.get(id).map(|reply| &reply.outcome);
-            let is_empty = matches!(outcome, Some(JoinOutcome::NoCluster { .. }));
-            *id != self.id.replica && !(is_empty && self.former.is_followed)
-        };
-        let former: Vec<_> =
-            self.former.members.iter().map(|member| member.id).filter(may_have_data).collect();
-        if !former.is_empty() {
-            return Err(JoinError::FormerMembers(former, self.former.file.clone()));
-        }
-        self.bootstrap.check_pings(now)
-    }
-
-    /// Identifies the backup or the import that this replica expects the cluster to start with.
-    fn initial_state(&self) -> Option<u64> {
-        match &self.data {
-            DiskContents::Restored(first) => Some(first.settings_hash),
-            _ => self.settings.imports.then(|| self.bootstrap.settings_hash()),
-        }
-    }
-
-    pub(super) fn is_founder(&self) -> bool {
-        self.bootstrap.founder() == Some(self.id.replica)
-    }
-
-    fn is_idle(&self) -> bool {
-        self.settings.mode == JoinMode::Idle
-            && self.settings.cluster.is_none()
-            && !matches!(self.data, DiskContents::Restored(_) | DiskContents::Corrupt(_))
     }
 }

@@ -1,43 +1,25 @@
 //! The messages of a replica that has not entered a cluster.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::Body;
-use littleraft_core::{Instant, Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Instant, Member, MemberId, Membership, Message, SnapshotMeta};
 
+use super::applicant::{Applicant, DiskContents};
 use super::bootstrap::Bootstrap;
-use super::discovery::FormerCluster;
+use super::discovery::{Discovery, FormerCluster};
 use crate::config::addresses::is_valid_address;
-use crate::config::join::{JoinMode, JoinSettings};
+use crate::config::join::JoinMode;
 use crate::error::JoinError;
 
 /// The interval between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The time after which a reply is forgotten.
-const REPLY_LIFETIME: Duration = Duration::from_secs(10);
 /// How long the configured addresses of `join` must be silent before others are tried. An abandoned
 /// cluster may still list the same hosts.
 const FALLBACK_DELAY: Duration = Duration::from_secs(2);
-/// The maximum number of remembered replies.
-pub(super) const PEERS_MAX: usize = 256;
-
-/// What a replica has on its disk when it requests to join.
-#[derive(Debug)]
-pub(crate) enum DiskContents {
-    /// Neither a log nor a state.
-    Empty,
-    /// A state that no cluster has written.
-    Unreplicated,
-    /// A state of this cluster without its log: a copy, or the remains of a lost disk.
-    StateOnly(u64),
-    /// The initial state of the cluster with this first membership: a backup, or an import that was
-    /// interrupted at its last step.
-    Restored(Membership),
-    /// Corrupt data of this cluster.
-    Corrupt(u64),
-}
 
 /// A cluster's committed membership that lists this replica's data directory.
 #[derive(Debug)]
@@ -59,69 +41,53 @@ pub(crate) enum Decision {
     Founded(Membership),
 }
 
-/// The latest reply of a peer.
-pub(super) struct Reply {
-    pub(super) directory_id: u64,
-    pub(super) outcome: JoinOutcome,
-    received_at: Instant,
-}
-
 /// A replica that has not entered a cluster.
 pub(crate) struct Joiner {
-    pub(super) settings: JoinSettings,
-    /// The replica and its new data directory.
-    pub id: MemberId,
-    pub(super) is_witness: bool,
+    pub(super) own: Applicant,
     /// A random id that each reply echoes, so that replies to an earlier process are ignored.
     process: u64,
-    /// What the replica has on its disk.
-    pub data: DiskContents,
+    peers: Discovery,
     pub(super) bootstrap: Bootstrap,
-    pub(super) former: FormerCluster,
-    /// The latest addresses from which a member has pinged this replica.
-    pub(super) contacts: VecDeque<String>,
-    /// The unrelated clusters that have been logged.
-    pub(super) ignored: BTreeSet<u64>,
-    pub(super) replies: BTreeMap<ReplicaId, Reply>,
+    rounds: Rounds,
     admission: Option<Admission>,
+    /// The messages to send, each with its address.
+    pub(super) outbox: Vec<(String, Box<Message>)>,
+    /// The warnings to report.
+    pub(super) warnings: Vec<String>,
+}
+
+/// The schedule of the requests.
+#[derive(Default)]
+struct Rounds {
+    first: Instant,
+    next: Instant,
     /// Since when no peer has replied, and whether that has lasted for [`FALLBACK_DELAY`].
     silent_since: Option<Instant>,
     has_fallen_back: bool,
-    /// When requests are first sent.
-    first_round: Instant,
-    /// When requests are sent next.
-    pub next_round: Instant,
-    /// The messages to send, each with its address.
-    pub outbox: Vec<(String, Box<Message>)>,
-    /// The warnings to report.
-    pub warnings: Vec<String>,
+}
+
+impl Rounds {
+    /// Returns whether a round of requests is due, and schedules the next one.
+    fn take_due(&mut self, now: Instant) -> bool {
+        self.has_fallen_back |= now >= *self.silent_since.get_or_insert(now) + FALLBACK_DELAY;
+        if now < self.next {
+            return false;
+        }
+        self.next = now + INTERVAL;
+        now >= self.first
+    }
 }
 
 impl Joiner {
     /// Returns a joiner that has not sent a request yet.
-    pub(crate) fn new(
-        settings: JoinSettings,
-        id: MemberId,
-        is_witness: bool,
-        process: u64,
-        data: DiskContents,
-    ) -> Self {
+    pub(super) fn new(own: Applicant, process: u64) -> Self {
         Self {
-            bootstrap: Bootstrap::new(&settings, &data),
-            settings,
-            id,
-            is_witness,
+            bootstrap: Bootstrap::new(&own),
+            own,
             process,
-            data,
-            former: FormerCluster::default(),
-            contacts: VecDeque::new(),
-            ignored: BTreeSet::new(),
-            replies: BTreeMap::new(),
+            peers: Discovery::default(),
+            rounds: Rounds::default(),
             admission: None,
-            silent_since: None,
-            has_fallen_back: false,
-            first_round: Instant::ZERO,
-            next_round: Instant::ZERO,
             outbox: Vec::new(),
             warnings: Vec::new(),
         }
@@ -129,55 +95,64 @@ impl Joiner {
 
     /// Sends no request before this time.
     pub(crate) fn delay(&mut self, until: Instant) {
-        self.first_round = until;
+        self.rounds.first = until;
     }
 
-    /// Returns the id of the only cluster that this replica may enter, or zero if it may enter any.
-    /// A replica with data of a cluster may only enter that one, because joining replaces the data.
-    pub(crate) fn cluster(&self) -> u64 {
-        match &self.data {
-            DiskContents::Empty | DiskContents::Unreplicated => self.settings.cluster.unwrap_or(0),
-            DiskContents::StateOnly(cluster) | DiskContents::Corrupt(cluster) => *cluster,
-            DiskContents::Restored(first) => first.cluster,
-        }
+    /// Returns when [`poll`](Self::poll) is due.
+    pub(super) fn deadline(&self) -> Instant {
+        self.rounds.next
+    }
+
+    /// Adds the membership from the member `file`. See [`FormerCluster::new`].
+    pub(super) fn remember(&mut self, membership: &Membership, file: PathBuf, is_repairing: bool) {
+        self.peers.former = FormerCluster::new(&self.own, membership, file, is_repairing);
+    }
+
+    /// Gives an idle replica its initial members.
+    pub(super) fn initialize(&mut self, members: Vec<Member>) {
+        self.bootstrap.initialize(&self.own, members);
+    }
+
+    /// Returns whether any other replica could admit this one.
+    pub(super) fn may_have_peers(&self) -> bool {
+        self.own.settings.mode != JoinMode::Bootstrap
+            || self.bootstrap.members.len() > 1
+            || !self.peers.former.members.is_empty()
     }
 
     /// Returns the members that this replica expects, as far as it knows any.
-    pub(crate) fn expected_members(&self) -> &[Member] {
-        match (self.former.followed_members(), &self.data) {
+    pub(super) fn expected_members(&self) -> &[Member] {
+        match (self.peers.former.followed_members(), &self.own.data) {
             ([], _) | (_, DiskContents::Restored(_)) => &self.bootstrap.members,
             (former, _) => former,
         }
     }
 
-    /// Returns whether this replica may add its id to a cluster. One with data of a cluster may
-    /// not, because it may have been removed.
-    fn may_add(&self) -> bool {
-        self.settings.mode == JoinMode::Join && matches!(self.data, DiskContents::Empty)
-    }
-
     /// Returns whether a permanent rejection comes from the cluster that `join` has named.
-    pub(crate) fn is_rejection_final(&self) -> bool {
-        self.may_add() && self.addresses().into_values().all(|is_configured| is_configured)
+    pub(super) fn is_rejection_final(&self) -> bool {
+        self.own.may_add() && self.addresses().into_values().all(|is_configured| is_configured)
     }
 
     /// Handles a message. Only pings and the messages of joining concern this replica.
-    pub(crate) fn handle(&mut self, now: Instant, message: Message) {
+    pub(super) fn handle(&mut self, now: Instant, message: Message) {
         match message.body {
             Body::Ping(ping) if is_valid_address(&ping.source) => {
-                self.handle_ping(now, message.cluster, *ping);
+                self.bootstrap.handle_ping(now, &ping);
+                self.warnings.extend(self.peers.handle_ping(&self.own, message.cluster, *ping));
             }
             Body::Join(request)
-                if is_valid_address(&request.address) && message.from != self.id =>
+                if is_valid_address(&request.address) && message.from != self.own.id =>
             {
                 let reply = JoinReply {
-                    outcome: self.answer(now, &request),
+                    outcome: self.bootstrap.answer(now, &self.own, &self.peers, &request),
                     address: request.address.clone(),
                     process: message.process,
                 };
                 self.send(request.address, message.from, Body::JoinReply(reply.into()));
             }
-            Body::JoinReply(reply) if (message.to, reply.process) == (self.id, self.process) => {
+            Body::JoinReply(reply)
+                if (message.to, reply.process) == (self.own.id, self.process) =>
+            {
                 self.handle_reply(now, message.cluster, message.from, reply.outcome);
             }
             _ => {}
@@ -191,9 +166,9 @@ impl Joiner {
         from: MemberId,
         mut outcome: JoinOutcome,
     ) {
-        self.silent_since = Some(now);
+        self.rounds.silent_since = Some(now);
         if let (JoinOutcome::Accepted(committed), DiskContents::Restored(own)) =
-            (&outcome, &self.data)
+            (&outcome, &self.own.data)
         {
             // The logs of two backups would match, although the states differ.
             if committed.membership.settings_hash != own.settings_hash {
@@ -201,35 +176,31 @@ impl Joiner {
             }
         }
         if let JoinOutcome::Accepted(committed) = outcome {
-            let is_wanted = cluster != 0 && [0, cluster].contains(&self.cluster());
-            if is_wanted && committed.is_plausible() && committed.membership.contains(self.id) {
-                let id = self.id;
+            let is_wanted = cluster != Message::NO_CLUSTER
+                && self.own.cluster().is_none_or(|own| own == cluster);
+            if is_wanted && committed.is_plausible() && committed.membership.contains(self.own.id) {
+                let id = self.own.id;
                 self.admission = Some(Admission { cluster, id, committed });
             }
-        } else if self.replies.len() < PEERS_MAX || self.replies.contains_key(&from.replica) {
-            let reply = Reply { directory_id: from.directory_id, outcome, received_at: now };
-            self.replies.insert(from.replica, reply);
+        } else {
+            self.peers.record_reply(now, from, outcome);
         }
     }
 
     /// Sends the requests that are due, and returns the decision or the reason to wait.
-    pub(crate) fn poll(&mut self, now: Instant) -> Result<Decision, JoinError> {
+    pub(super) fn poll(&mut self, now: Instant) -> Result<Decision, JoinError> {
         if let Some(admission) = self.admission.take() {
             return Ok(Decision::Admitted(admission));
         }
-        self.replies.retain(|_, reply| now < reply.received_at + REPLY_LIFETIME);
-        self.has_fallen_back |= now >= *self.silent_since.get_or_insert(now) + FALLBACK_DELAY;
-        if now >= self.next_round {
-            self.next_round = now + INTERVAL;
-            if now >= self.first_round {
-                self.send_requests();
-            }
+        self.peers.forget_old_replies(now);
+        if self.rounds.take_due(now) {
+            self.send_requests();
         }
-        if now < self.first_round {
+        if now < self.rounds.first {
             return Err(JoinError::Backoff);
         }
-        let bootstrap = self.try_bootstrap(now);
-        Err(match (bootstrap, self.rejection()) {
+        let bootstrap = self.bootstrap.try_bootstrap(now, &self.own, &self.peers);
+        Err(match (bootstrap, self.peers.rejection()) {
             // A cluster that lists this replica takes precedence over a new one.
             (_, Some((by, reason @ (JoinRejection::StillActive | JoinRejection::InProgress)))) => {
                 JoinError::Rejected { by, reason }
@@ -245,10 +216,10 @@ impl Joiner {
     fn send_requests(&mut self) {
         for (address, is_configured) in self.addresses() {
             let request = JoinRequest {
-                address: self.settings.address.clone(),
-                witness: self.is_witness,
+                address: self.own.settings.address.clone(),
+                witness: self.own.is_witness,
                 token_hash: self.bootstrap.token_hash,
-                may_add: self.may_add() && is_configured,
+                may_add: self.own.may_add() && is_configured,
                 initial_members: self.bootstrap.given_members().to_vec(),
             };
             self.send(address, MemberId::new(0, 0), Body::Join(request.into()));
@@ -260,43 +231,29 @@ impl Joiner {
         let others = |members: &[Member]| -> Vec<String> {
             members
                 .iter()
-                .filter(|member| member.id != self.id.replica)
+                .filter(|member| member.id != self.own.id.replica)
                 .map(|member| member.address.clone())
                 .collect()
         };
         let mut addresses = BTreeMap::new();
-        if !self.may_add() || self.has_fallen_back {
-            let listed = [others(self.former.followed_members()), others(&self.bootstrap.members)];
+        if !self.own.may_add() || self.rounds.has_fallen_back {
+            let listed =
+                [others(self.peers.former.followed_members()), others(&self.bootstrap.members)];
             // A cluster that blocks an import must not admit the founder and replace its state.
-            let is_importing = self.settings.imports && self.is_founder();
-            let contacts = self.contacts.iter().filter(|_| !is_importing);
+            let is_importing = self.own.settings.imports && self.bootstrap.is_founder(&self.own);
+            let contacts = self.peers.contacts.iter().filter(|_| !is_importing);
             let learned = listed.into_iter().flatten().chain(contacts.cloned());
             addresses.extend(learned.map(|address| (address, false)));
         }
-        let configured = [others(&self.settings.members), self.settings.join_at.clone()];
+        let configured = [others(&self.own.settings.members), self.own.settings.join_at.clone()];
         addresses.extend(configured.into_iter().flatten().map(|address| (address, true)));
         addresses
-    }
-
-    /// Returns the most informative rejection. A leader's is more specific than a follower's.
-    fn rejection(&self) -> Option<(ReplicaId, JoinRejection)> {
-        let rejections = self.replies.iter().filter_map(|(by, reply)| match &reply.outcome {
-            JoinOutcome::Rejected(reason) => Some((*by, reason.clone())),
-            _ => None,
-        });
-        rejections.max_by_key(|(_, reason)| match reason {
-            JoinRejection::NotListed => 3,
-            _ if reason.is_permanent() => 4,
-            JoinRejection::StillActive => 2,
-            JoinRejection::InProgress => 1,
-            _ => 0,
-        })
     }
 
     /// Returns the reason to wait while no member of any cluster has replied.
     fn no_member(&self) -> JoinError {
         let addresses: Vec<_> = self.addresses().into_keys().collect();
-        match (self.replies.keys().next(), &self.data) {
+        match (self.peers.replies.keys().next(), &self.own.data) {
             (Some(&by), DiskContents::Corrupt(_) | DiskContents::StateOnly(_)) => {
                 let reason = JoinRejection::Repairing;
                 JoinError::Rejected { by, reason }
@@ -309,8 +266,8 @@ impl Joiner {
 
     fn send(&mut self, address: String, to: MemberId, body: Body) {
         let message = Message {
-            cluster: self.cluster(),
-            from: self.id,
+            cluster: self.own.cluster().unwrap_or(Message::NO_CLUSTER),
+            from: self.own.id,
             to,
             process: self.process,
             term: 0,

@@ -81,7 +81,8 @@ fn reply_of_leader<M: RawStateMachine>(
     });
     leader.elect();
 
-    let mut wiped = Joiner::new(settings(3), MemberId::new(3, 200), false, 1, DiskContents::Empty);
+    let mut wiped = empty(3);
+    wiped.own.id = MemberId::new(3, 200);
     drop(poll(&mut wiped, START));
     leader.deliver(*wiped.outbox.remove(0).1);
     for (_, reply) in leader.sent.try_iter() {

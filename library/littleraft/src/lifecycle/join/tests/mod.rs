@@ -8,7 +8,7 @@ use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply};
 use littleraft_core::message::{Body, Ping};
 use littleraft_core::{Instant, Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
 
-use super::{Decision, DiskContents, Joiner};
+use super::{Applicant, Decision, DiskContents, Joiner};
 use crate::config::addresses::{address_hashes, token_hash};
 use crate::config::join::{JoinMode, JoinSettings};
 use crate::error::JoinError;
@@ -53,7 +53,7 @@ fn settings(id: u64) -> JoinSettings {
 fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -> Joiner {
     let mut settings = settings(id);
     adjust(&mut settings);
-    Joiner::new(settings, member_id(id), false, 1, data)
+    Joiner::new(Applicant { settings, id: member_id(id), is_witness: false, data }, 1)
 }
 
 fn with_data(id: u64, data: DiskContents) -> Joiner {
@@ -118,7 +118,7 @@ impl Network {
     }
 
     fn start(&mut self, joiner: Joiner) {
-        self.joiners.insert(joiner.settings.address.clone(), joiner);
+        self.joiners.insert(joiner.own.settings.address.clone(), joiner);
     }
 
     fn get(&mut self, id: u64) -> &mut Joiner {
@@ -162,7 +162,7 @@ fn witness_is_never_the_founder() {
         Network::new([1, 2, 3].map(|id| {
             joiner(id, DiskContents::Empty, |settings| settings.members[0].witness = true)
         }));
-    network.get(1).is_witness = true;
+    network.get(1).own.is_witness = true;
     assert_eq!(network.run(1), missing(2));
     assert!(network.run(2).unwrap().is_witness(ReplicaId(1)));
 }
@@ -190,7 +190,7 @@ fn other_backup_blocks_a_bootstrap() {
     }
     let mut network = Network::new([restored(1, 7), empty(2), restored(3, 7)]);
     let first = network.run(1).unwrap();
-    assert_eq!((first.cluster, first.settings_hash), (CLUSTER, 7));
+    assert_eq!(first.settings_hash, 7);
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
 fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
     let mut network = Network::new([empty(1), empty(2), empty(3), idle(4)]);
     network.get(1).remember(&membership(4), "members".into(), false);
-    network.get(4).data = DiskContents::StateOnly(CLUSTER);
+    network.get(4).own.data = DiskContents::StateOnly(CLUSTER);
     let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(1), Err(error));
 }
@@ -307,7 +307,7 @@ fn reply_to_an_earlier_process_is_ignored() {
     assert_eq!(poll(&mut first, START), missing(2));
     peer.handle(START, *first.outbox.remove(0).1);
     let reply = *peer.outbox.remove(0).1;
-    let mut second = Joiner::new(first.settings.clone(), first.id, false, 2, DiskContents::Empty);
+    let mut second = Joiner::new(pair(1).own, 2);
     second.handle(START, reply.clone());
     assert_eq!(poll(&mut second, START), missing(2));
     first.handle(START, reply);
@@ -338,8 +338,8 @@ fn idle_replicas_adopt_a_list_that_names_them() {
 #[test]
 fn idle_replica_ignores_a_list_with_other_settings() {
     let differences: [fn(&mut Joiner); 3] = [
-        |joiner| joiner.id.replica = ReplicaId(7),
-        |joiner| joiner.is_witness = true,
+        |joiner| joiner.own.id.replica = ReplicaId(7),
+        |joiner| joiner.own.is_witness = true,
         |joiner| joiner.bootstrap.token_hash = Some(7),
     ];
     for difference in differences {
