@@ -1,8 +1,11 @@
-//! Checks that the line counts of the library and of its Raft core in the READMEs are accurate.
+//! Checks the size of the library, and that the READMEs state it accurately.
 
 use std::path::Path;
 
 use crate::repository::{files, read, root};
+
+/// The maximum number of lines in the library. Look for a removal before you raise it.
+const CEILING: usize = 24_000;
 
 /// The directories in `library` that a user of the library does not compile.
 const OPTIONAL: [&str; 4] = ["admin", "dashboard", "testing", "tools"];
@@ -28,27 +31,47 @@ fn code_lines(source: &str) -> usize {
         .count()
 }
 
-/// Returns the number of lines of code in `dir`, rounded to hundreds and formatted like `5,500`.
-fn size(dir: &str) -> String {
+/// Returns the number of lines of code in `dir`.
+fn size(dir: &str) -> usize {
     let paths = files(dir, "rs").into_iter().filter(|path| is_counted(path));
-    let lines: usize = paths.map(|path| code_lines(&read(path))).sum();
+    paths.map(|path| code_lines(&read(path))).sum()
+}
+
+/// Rounds to hundreds, and formats like `5,500`.
+fn rounded(lines: usize) -> String {
     let rounded = (lines + 50) / 100 * 100;
     format!("{},{:03}", rounded / 1000, rounded % 1000)
 }
 
 #[test]
-fn readmes_state_the_library_and_core_sizes_to_the_nearest_100_lines() {
-    let library = size("library");
-    let core = size("library/core");
-    for (readme, claim) in [
-        (
-            "README.md",
-            format!("The library has {library} lines, including the {core}-line Raft core"),
-        ),
-        ("README.zh-CN.md", format!("整个库约 {library} 行，其中 Raft 核心约 {core} 行")),
-        ("README.md", format!("| Little Raft | {library} |")),
-        ("README.zh-CN.md", format!("| Little Raft | {library} |")),
-    ] {
-        assert!(read(readme).contains(&claim), "{readme} should contain {claim:?}");
+fn library_stays_below_its_ceiling() {
+    let lines = size("library");
+    assert!(lines <= CEILING, "the library has {lines} lines, but its ceiling is {CEILING}");
+}
+
+#[test]
+fn readmes_state_the_sizes_to_the_nearest_100_lines() {
+    let router_and_replica =
+        ["library/core/src/raft.rs", "examples/little/main.rs"].map(|path| code_lines(&read(path)));
+    let basics =
+        rounded(size("library/core/src/figure2") + router_and_replica.iter().sum::<usize>());
+    let core = rounded(size("library/core"));
+    let library = rounded(size("library"));
+    let english = [
+        format!("from {basics} lines, the algorithm has {core}, and you deploy {library},"),
+        format!("| Little Raft, to learn | {basics} |"),
+        format!("| Little Raft's core | {core} |"),
+        format!("| Little Raft | {library} |"),
+    ];
+    let chinese = [
+        format!("入门只需 {basics} 行，算法约 {core} 行，部署的整个库约 {library} 行"),
+        format!("| Little Raft 的入门部分 | {basics} |"),
+        format!("| Little Raft 的核心 | {core} |"),
+        format!("| Little Raft | {library} |"),
+    ];
+    for (readme, claims) in [("README.md", english), ("README.zh-CN.md", chinese)] {
+        for claim in claims {
+            assert!(read(readme).contains(&claim), "{readme} should contain {claim:?}");
+        }
     }
 }
