@@ -600,7 +600,7 @@ fn errors_name_the_unknown_value() {
     assert!(error.contains("expected tag 13"), "{error}");
 }
 
-/// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove the member.
+/// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove a member.
 #[test]
 fn unknown_role_is_rejected() {
     let member = Member::voter(2, "b").to_bytes();
