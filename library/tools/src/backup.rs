@@ -62,7 +62,7 @@ impl<V: Snapshot> Snapshot for NewBackup<V> {
 #[derive(Clone, Copy, Debug)]
 pub struct Backup {
     header: Header,
-    /// The time of the state, in nanoseconds since the Unix epoch.
+    /// The time of the state.
     time: ClusterTime,
 }
 

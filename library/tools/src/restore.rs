@@ -35,7 +35,7 @@ pub struct Restoration {
     state: String,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
-    /// The time of the restored state, in nanoseconds since the Unix epoch.
+    /// The time of the restored state.
     pub(crate) time: ClusterTime,
     /// The position after which the log begins.
     pub(crate) begin: LogId,

@@ -1,10 +1,8 @@
 //! The unanswered messages of a snapshot transfer.
 //!
 //! A follower stores chunks only in order, so all chunks after a lost one are resent (go-back-N).
-//! The window grows only while the delay of a chunk stays close to its minimum, as in TCP Vegas. A
+//! The window grows only while the round-trip time stays close to its minimum, as in TCP Vegas. A
 //! transfer therefore fills a long link, but builds no queue that would delay the other followers.
-//! The link's round trip cannot serve as that minimum, because it excludes the time to transmit a
-//! chunk and to store it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,8 +19,7 @@ pub(super) struct Window {
     /// The offset of the next chunk. There is none before the first reply and after the last chunk.
     next_offset: Option<u64>,
     size: usize,
-    /// The shortest time from sending a message to its reply.
-    delay_min: Option<Duration>,
+    round_trip_min: Option<Duration>,
 }
 
 struct InFlight {
@@ -36,7 +33,7 @@ impl Window {
     /// Creates a window that waits for the reply to the probe with this `rpc_id`.
     pub(super) fn new(rpc_id: u64, now: Instant) -> Self {
         let probe = InFlight { rpc_id, sent_at: now, end: None };
-        Self { in_flight: [probe].into(), next_offset: None, size: 1, delay_min: None }
+        Self { in_flight: [probe].into(), next_offset: None, size: 1, round_trip_min: None }
     }
 
     /// Returns the offset of the next chunk, if the window has room for it.
@@ -67,13 +64,13 @@ impl Window {
     pub(super) fn handle_reply(&mut self, now: Instant, rpc_id: u64, offset: u64) {
         self.in_flight.retain(|message| message.rpc_id >= rpc_id);
         let message = self.in_flight.pop_front().expect("reply should be awaited");
-        let delay = now - message.sent_at;
-        let delay_min = self.delay_min.map_or(delay, |min| min.min(delay));
-        self.delay_min = Some(delay_min);
+        let round_trip = now - message.sent_at;
+        let round_trip_min = self.round_trip_min.map_or(round_trip, |min| min.min(round_trip));
+        self.round_trip_min = Some(round_trip_min);
         if message.end != Some(offset) {
             self.in_flight.clear();
             self.size = 1;
-        } else if delay < 2 * delay_min {
+        } else if round_trip < 2 * round_trip_min {
             self.size = CHUNKS_MAX.min(self.size + 1);
         } else {
             self.size = 1.max(self.size - 1);
