@@ -77,6 +77,7 @@ impl Raft {
         // `acknowledge` sends the reply once the snapshot metadata is synced.
         self.follower.verify(index);
         begin_log_after(server, base.clone());
+        self.follower.record_truncation(server.log.last_index());
         server.disk.save_hard_state();
         if !server.config.witness {
             server.applying.push_back(index);

@@ -181,6 +181,19 @@ fn two_leaders_in_one_term_commit_only_existing_entries() {
     replica.raft.check_invariants();
 }
 
+/// A snapshot that contradicts the leader's own entries discards them, so they must no longer count
+/// as verified.
+#[test]
+fn entries_that_a_snapshot_discards_are_not_committed() {
+    let mut replica = TestReplica::following();
+    let position = LogId::new(2, 1);
+    let base = SnapshotMeta { position, membership: voters(1..=3), ..SnapshotMeta::default() };
+    replica.step(Input::SnapshotStored(base));
+    assert_eq!(replica.raft.last(), position);
+    replica.receive(2, 5, append_and_commit(position, vec![], 3));
+    assert_eq!(replica.raft.commit_index(), 2);
+}
+
 /// Entries that conflict with committed entries are not appended, so they must not count as
 /// verified.
 #[test]
