@@ -106,6 +106,11 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             "set its host:port",
         ),
         (
+            "join cluster zero",
+            &|| error(join(4, first).config(test_config(|config| config.cluster_id = Some(0)))),
+            "`cluster_id` is zero",
+        ),
+        (
             "join a different cluster",
             &|| {
                 joining_reason(
