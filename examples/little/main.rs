@@ -163,7 +163,7 @@ impl<M: StateMachine, C: Cluster> Replica<M, C> {
         let response = self.state_machine.apply(&entry.payload);
         if let Some(caller) = self.callers.remove(&entry.proposal) {
             let _ = caller.send(Ok(response)); // The caller may have stopped waiting.
-            // Proposals never overtake each other, so the earlier ones were lost.
+            // A leader drops a proposal that was overtaken, so the earlier ones were lost.
             self.callers.retain(|&number, _| number > entry.proposal);
         }
     }

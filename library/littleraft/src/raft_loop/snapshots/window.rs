@@ -3,6 +3,7 @@
 //! A follower stores chunks only in order, so all chunks after a lost one are resent (go-back-N).
 //! The window grows only while the round-trip time stays close to its minimum, as in TCP Vegas. A
 //! transfer therefore fills a long link, but builds no queue that would delay the other followers.
+//! The core and the pings track only the maximum round trip, which includes that queue.
 
 use std::collections::VecDeque;
 use std::time::Duration;
