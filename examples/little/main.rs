@@ -124,7 +124,7 @@ impl<M: StateMachine, C: Cluster> Replica<M, C> {
             self.input(Input::Synced(write.id));
         }
         // Persist before replying (Raft §5.2): `append` has returned, so the write is durable.
-        if let Some(message) = outputs.acknowledgement {
+        if let Some(message) = outputs.acknowledgment {
             self.cluster.send(message);
         }
         // A lagging follower needs entries that are no longer in memory.

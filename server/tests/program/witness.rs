@@ -51,7 +51,7 @@ fn count_keys(server: &Server) -> usize {
     keys.trim().parse().expect("output should be a number")
 }
 
-/// Writes all keys and waits for each acknowledgement.
+/// Writes all keys and waits for each acknowledgment.
 fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str) {
     block_on(async {
         let mut kv = server.kv().await;

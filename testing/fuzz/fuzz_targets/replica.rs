@@ -121,7 +121,7 @@ impl Cluster {
             }
             let mut outputs = raft.outputs(self.now);
             self.in_flight.extend(outputs.messages.drain(..));
-            self.in_flight.extend(outputs.acknowledgement.take());
+            self.in_flight.extend(outputs.acknowledgment.take());
             inputs = completions(outputs);
         }
     }

@@ -158,7 +158,7 @@ impl Replica {
         effects.reads.extend(confirmed);
         if let Some(write) = outputs.write {
             self.with_pending.persist(&write);
-            self.writes.push_back((write, outputs.acknowledgement));
+            self.writes.push_back((write, outputs.acknowledgment));
         }
         let mut inputs = Vec::new();
         effects.messages.extend(self.snapshots());

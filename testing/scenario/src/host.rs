@@ -106,7 +106,7 @@ pub struct Host {
     /// Writes that are not synced yet, each with the reply to send after its sync.
     pub writes: VecDeque<(Write, Option<Box<Message>>)>,
     /// The most recent acknowledgment whose write has been synced.
-    pub acknowledgement: Option<Box<Message>>,
+    pub acknowledgment: Option<Box<Message>>,
     /// The number of times that the replica has started, including startups with a different disk.
     pub starts: u64,
     pub is_disk_hung: bool,
@@ -133,7 +133,7 @@ impl Host {
             clock: 0,
             disk,
             writes: VecDeque::new(),
-            acknowledgement: None,
+            acknowledgment: None,
             starts: 0,
             is_disk_hung: false,
             postpones_outputs: false,
@@ -233,7 +233,7 @@ impl Host {
             };
             let number = write.id;
             self.disk.persist(write);
-            self.acknowledgement = reply.or(self.acknowledgement.take());
+            self.acknowledgment = reply.or(self.acknowledgment.take());
             self.step(Input::Synced(number));
         }
     }

@@ -148,7 +148,7 @@ impl World {
     }
 
     fn drain_once(&mut self, id: u64) -> bool {
-        if let Some(reply) = self.host(id).acknowledgement.take() {
+        if let Some(reply) = self.host(id).acknowledgment.take() {
             self.send(*reply);
         }
         let before = self.host(id).disk_after_writes().hard_state;
@@ -172,7 +172,7 @@ impl World {
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
             let known = (before.current_term, before.voted_for);
             self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
-            self.host(id).writes.push_back((write, outputs.acknowledgement));
+            self.host(id).writes.push_back((write, outputs.acknowledgment));
         }
         for message in outputs.messages {
             self.send(*message);

@@ -51,7 +51,7 @@ impl TestReplica {
         loop {
             let out = self.raft.outputs(now);
             self.sent.extend(out.messages.into_iter().map(|message| *message));
-            self.sent.extend(out.acknowledgement.map(|message| *message));
+            self.sent.extend(out.acknowledgment.map(|message| *message));
             let mut inputs = Vec::new();
             inputs.extend(out.write.map(|write| Input::Synced(write.id)));
             inputs.extend(out.apply.last().map(Input::Applied));

@@ -66,9 +66,9 @@ fn at(nanos: u64) -> Now {
 fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
     let mut messages = Vec::new();
     loop {
-        let Outputs { messages: sent, write, acknowledgement, apply, .. } = raft.outputs(now);
+        let Outputs { messages: sent, write, acknowledgment, apply, .. } = raft.outputs(now);
         let has_work = write.is_some() || apply != Apply::Nothing;
-        messages.extend(sent.into_iter().chain(acknowledgement).map(|message| *message));
+        messages.extend(sent.into_iter().chain(acknowledgment).map(|message| *message));
         if let Some(write) = write {
             raft.step(now, Input::Synced(write.id));
         }

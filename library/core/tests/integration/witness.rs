@@ -49,7 +49,7 @@ fn messages_sent(raft: &mut Raft) -> Vec<Body> {
     loop {
         let outputs = raft.outputs(NOW);
         messages_sent.extend(outputs.messages.into_iter().map(|message| message.body));
-        messages_sent.extend(outputs.acknowledgement.map(|message| message.body));
+        messages_sent.extend(outputs.acknowledgment.map(|message| message.body));
         match outputs.write.map(|write| write.id) {
             Some(write) => raft.step(NOW, Input::Synced(write)),
             None => return messages_sent,

@@ -113,7 +113,7 @@ impl Replica {
         while let Some(input) = next.take() {
             self.raft.step(self.now(), input);
             let outputs = self.raft.outputs(self.now());
-            let messages = outputs.messages.into_iter().chain(outputs.acknowledgement);
+            let messages = outputs.messages.into_iter().chain(outputs.acknowledgment);
             effects.messages.extend(messages.map(|message| *message));
             effects.events.extend(outputs.events);
             effects.has_read_index |= outputs.reads.iter().any(|(_, index)| index.is_ok());
