@@ -1,4 +1,5 @@
 //! Under steady writes, a distant member always lacks the latest entries, but must get its vote.
+//! Many messages must be in flight to keep up with those writes.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::common::hosts::{Hosts, await_status, await_voters, commands};
+use crate::common::time;
 use crate::common::{Journal, stop, test_config, wait};
 
 const ROUND_TRIP: Duration = Duration::from_millis(250);
@@ -69,4 +71,22 @@ fn distant_member_replaces_a_full_replica_next_to_a_witness() {
     let replace = MemberChange::new().replace(2, 4, hosts.address(4));
     change(&first, replace.no_wait_for_promotion());
     await_voters(&join_with_delay(&hosts, 4));
+}
+
+#[test]
+fn write_takes_one_round_trip_on_a_busy_long_link() {
+    let hosts = Hosts::new();
+    let replicas = hosts.start_three();
+    (1..=3).for_each(|id| hosts.hub().delay(id, ROUND_TRIP / 2));
+    let _writes = write_steadily(&replicas[0]);
+    // The leader has to measure the round trip first.
+    time::sleep(8 * ROUND_TRIP);
+    let leader = &replicas[replicas[0].status().leader.unwrap().0 as usize - 1];
+    for pause in 0..10 {
+        time::sleep(pause * WRITE_INTERVAL);
+        let start = time::now();
+        wait(leader.propose("timed".into())).unwrap();
+        let latency = time::now() - start;
+        assert!(latency < ROUND_TRIP + 3 * WRITE_INTERVAL, "{latency:?}");
+    }
 }
