@@ -129,7 +129,8 @@ impl<M: Simulated> World<'_, M> {
     pub(crate) fn end_faults(&mut self, id: u64) {
         self.network.reconnect(id);
         if let Some(host) = self.hosts.get_mut(&id) {
-            if std::mem::take(&mut host.is_slow) {
+            // A hung disk stalls the applier too, which then counts as slow.
+            if mem::take(&mut host.is_slow) || host.stall.disk_hangs {
                 host.was_slow_in = Some(host.incarnation);
             }
             host.has_delayed_inbound = false;

@@ -25,7 +25,8 @@ impl<M: Simulated> World<'_, M> {
         if !self.serves_clients(id) || host.setup.is_witness {
             return None;
         }
-        let is_slow = host.is_slow || host.was_slow_in == Some(host.incarnation);
+        let is_slow =
+            host.is_slow || host.stall.disk_hangs || host.was_slow_in == Some(host.incarnation);
         let has_backlog = |running: &Running<M>| {
             running.raft().last_applied() < running.raft().last().index
                 || running.leader_tasks.is_some()
