@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Wake, Waker};
+use std::time::UNIX_EPOCH;
 
 use futures_util::FutureExt;
-use littleraft_core::{Apply, Entry, HardState, LogId, SnapshotMeta, Write};
+use littleraft_core::{Apply, Entry, EntryKind, HardState, LogId, MemberId, SnapshotMeta, Write};
 
 use super::fixture::{Store, WorkerEnv, command, initial_snapshot_meta, outcome, snapshot_at};
 use crate::Pending;
@@ -107,6 +108,21 @@ fn snapshot_may_overtake_the_applier() {
     assert_eq!(outcome(applied), Ok(9));
 }
 
+/// The state has stored the effects of the first two entries, and its next timer is already due.
+#[test]
+fn replayed_wake_entry_does_not_fire_the_timer() {
+    let mut env = WorkerEnv::new();
+    let store = Store { applied_index: Some(2), deadline: Some(UNIX_EPOCH), ..Store::default() };
+    let queue = env.spawn_applier(store);
+    for index in 1..=3 {
+        let wake = Entry { kind: EntryKind::Wake, ..command(index, "") };
+        queue.send(ApplyWork::Entries(batch(wake), [].into()));
+    }
+    let fired_at = read(&queue, |store, _| store.fired_at.clone());
+    env.tasks.run();
+    assert_eq!(outcome(fired_at).unwrap(), [3]);
+}
+
 /// A waker that records the applied index when it is woken.
 struct WakeProbe {
     status: Arc<SharedStatus>,
@@ -153,4 +169,25 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
     let (applied, _) = reconcile(&mut store, &mut env.restart().storage).unwrap();
     assert_eq!(applied.position, LogId::new(5, 1));
     assert_eq!(store.data, b"received");
+}
+
+/// The replica crashes after it has stored a received snapshot, so its next start resets the log.
+#[test]
+fn log_reset_at_startup_keeps_the_vote_of_the_current_term() {
+    let vote = Some(MemberId::new(2, 2));
+    for (snapshot_term, expected) in [(1, (2, vote)), (2, (2, vote)), (3, (3, None))] {
+        let mut env = WorkerEnv::new();
+        env.storage.enter(1, &initial_snapshot_meta(1, 3)).unwrap();
+        let hard_state = HardState { current_term: 2, voted_for: vote, ..HardState::default() };
+        env.storage.append(&Write { id: 1, hard_state, base: None, entries: [].into() }).unwrap();
+        env.save_snapshot(&snapshot_at(5, snapshot_term), Vec::new());
+
+        let mut env = env.restart();
+        reconcile(&mut Store::default(), &mut env.storage).unwrap();
+        let in_memory = env.storage.restored.clone();
+        for log in [in_memory, env.restart().storage.restored] {
+            assert_eq!(log.base.position, LogId::new(5, snapshot_term));
+            assert_eq!((log.hard_state.current_term, log.hard_state.voted_for), expected);
+        }
+    }
 }

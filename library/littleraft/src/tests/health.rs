@@ -121,6 +121,17 @@ fn membership_change_postpones_a_transfer() {
 }
 
 #[test]
+fn leader_change_postpones_a_transfer() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    add_latency(&mut cluster, follower);
+    cluster.advance(12 * SECOND);
+    cluster.transfer(leader, Some(follower)).unwrap();
+    cluster.advance(9 * SECOND);
+    assert_eq!(transfers(&cluster), []);
+    cluster.await_successor(follower);
+}
+
+#[test]
 fn large_entries_cause_no_transfer() {
     let (mut cluster, leader, follower) = start();
     add_latency(&mut cluster, leader);

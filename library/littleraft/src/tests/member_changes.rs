@@ -39,16 +39,16 @@ fn not_caught_up(node: usize) -> MembersError {
     MembersError::NotCaughtUp { members, why }
 }
 
-/// Partitions the leader, and appends the change to its log only. Returns the new leader and the
-/// pending change.
+/// Partitions the leader, and appends commands and then the change to its log only. Returns the new
+/// leader and the pending change.
 fn lose_change(
     cluster: &mut Cluster,
+    commands: usize,
     change: Change,
 ) -> (usize, Pending<Membership, MembersError>) {
     let old = cluster.leader();
     cluster.isolate(old);
-    // These commands make the old leader's log longer than the new leader's.
-    for _ in 0..10 {
+    for _ in 0..commands {
         drop(cluster.nodes[old].propose("lost"));
     }
     let change = cluster.nodes[old].change(change);
@@ -62,7 +62,7 @@ fn lose_change(
 fn change_covered_by_snapshot_has_unknown_outcome() {
     let (mut cluster, old, _) =
         <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 20);
-    let (new, change) = lose_change(&mut cluster, Change::Add(voter(NEW)));
+    let (new, change) = lose_change(&mut cluster, 10, Change::Add(voter(NEW)));
     let after_change = cluster.nodes[old].status().last_index + 1;
     cluster.until(|cluster| {
         cluster.propose(new, "more").unwrap();
@@ -77,12 +77,14 @@ fn change_covered_by_snapshot_has_unknown_outcome() {
 /// that index, the change was definitely not applied and is proposed again.
 #[test]
 fn change_replaced_by_new_leader_is_retried() {
-    let (mut cluster, ..) = Cluster::start();
-    let learner = Member { role: Some(Role::Learner), ..voter(NEW) };
-    let (new, change) = lose_change(&mut cluster, Change::Add(learner));
-    cluster.heal();
-    assert!(cluster.wait(change).unwrap().member(id(NEW)).is_some());
-    assert_eq!(member_count(&cluster, new), 4);
+    for earlier_commands in [0, 10] {
+        let (mut cluster, ..) = Cluster::start();
+        let learner = Member { role: Some(Role::Learner), ..voter(NEW) };
+        let (new, change) = lose_change(&mut cluster, earlier_commands, Change::Add(learner));
+        cluster.heal();
+        assert!(cluster.wait(change).unwrap().member(id(NEW)).is_some());
+        assert_eq!(member_count(&cluster, new), 4);
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use littleraft::error::{JoinError, ProposeError, StopReason};
 use littleraft::status::State;
 
-use crate::common::hosts::{Hosts, await_joining};
+use crate::common::hosts::{Hosts, await_joining, make_leader};
 use crate::common::{Journal, Journals, until, wait};
 
 #[test]
@@ -62,6 +62,18 @@ fn deposed_leader_is_notified_and_fenced() {
 
     let late = wait(leadership.propose("late".into()));
     assert!(matches!(late, Err(ProposeError::TermMismatch { .. })), "{late:?}");
+}
+
+#[test]
+fn leadership_stays_lost_after_a_reelection() {
+    let cluster = Journals::new(3);
+    let leader = cluster.at(cluster.leader());
+    let earlier = wait(leader.leadership()).unwrap();
+    make_leader(cluster.at(cluster.follower()));
+    make_leader(leader);
+    let current = wait(leader.leadership()).unwrap();
+    assert!(earlier.lost().is_ready());
+    assert!(!current.lost().is_ready());
 }
 
 #[test]

@@ -42,6 +42,8 @@ mod neighboring_versions;
 mod operations;
 mod other_clusters;
 mod overload;
+#[cfg(unix)]
+mod ownership;
 mod poison;
 mod read_load;
 mod read_when;
