@@ -3,11 +3,15 @@
 use std::io;
 use std::sync::Arc;
 
-use littleraft_core::Change;
+use littleraft_core::{Change, Identity};
+use littleraft_wal::Disk;
 
-use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, TestDisk, id, outcome};
+use super::fixture::{
+    Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, TestDisk, id, initial_snapshot_meta, outcome,
+};
 use crate::error::{StartError, Unavailable};
 use crate::runtime::host::TaskKind;
+use crate::storage::repairer::MemberFile;
 use crate::storage::stop_marker::StopMarker;
 
 #[test]
@@ -37,6 +41,18 @@ fn status_shows_why_a_repair_waits() {
     assert_eq!(outcome(pending), Err(Unavailable::Repairing.into()));
 }
 
+#[test]
+fn status_shows_a_repair_without_interruption() {
+    let (mut cluster, _, follower) = Cluster::start();
+    let replica = cluster.nodes[follower].replica.clone();
+    replica.report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    cluster.until(|_| replica.status().repair.is_some());
+    let ended = replica.status_when(|status| {
+        status.repair.as_ref().is_none_or(|repair| repair.finished_at.is_some())
+    });
+    assert!(cluster.wait(ended).unwrap().repair.is_some());
+}
+
 /// A result may be a view of the state's files, which `Builder::before_repair` would wait for.
 #[test]
 fn unclaimed_result_is_dropped_before_a_repair() {
@@ -51,6 +67,22 @@ fn unclaimed_result_is_dropped_before_a_repair() {
     node.run();
     assert!(node.replica.is_repairing());
     assert_eq!(Arc::strong_count(&files), 1);
+}
+
+#[test]
+fn empty_mount_point_is_rejected_but_a_moved_directory_is_not() {
+    let disk = TestDisk::default();
+    let repairer = disk.repairer();
+    disk.create_dir(&repairer.dir).unwrap();
+    let identity = Identity { cluster: 1, replica: id(0), directory_id: 1 };
+    let mut file = MemberFile::new(identity, initial_snapshot_meta(1, 3).membership);
+    file.is_mounted = true;
+    assert!(repairer.write_member_file(&file).is_empty());
+    assert_eq!(repairer.member_file().unwrap(), Some(file));
+
+    disk.remove(&repairer.dir.join("members")).unwrap();
+    let error = repairer.member_file().unwrap_err();
+    assert!(matches!(error, StartError::NotMounted { .. }), "{error}");
 }
 
 #[test]
