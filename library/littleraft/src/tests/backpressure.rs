@@ -83,7 +83,13 @@ fn cluster_overloaded_through_all_replicas_keeps_its_throughput() {
 /// Returns an idle cluster and its leader. The state machines are slow, and each replica has
 /// already measured its apply rate.
 fn start_with_measured_rate() -> (Cluster, usize) {
-    let (mut cluster, leader, _) = Cluster::start();
+    start_with_timeout(REQUEST_TIMEOUT)
+}
+
+/// Like [`start_with_measured_rate`], with another timeout for requests.
+fn start_with_timeout(timeout: Duration) -> (Cluster, usize) {
+    let (mut cluster, leader, _) =
+        <Cluster>::start_with(3, |settings| settings.config.timeout = timeout);
     cluster.set_command_cost(COST);
     let proposals = burst(&mut cluster, leader, CAPACITY);
     assert_all_succeed(&mut cluster, proposals);
@@ -99,6 +105,14 @@ fn uncommitted_proposals_count_as_backlog() {
     let rejected = proposals.split_off(3 * CAPACITY);
     assert!(outcomes(rejected).iter().all(|outcome| *outcome == Err(Unavailable::Busy.into())));
     proposals.truncate(2 * CAPACITY);
+    assert_all_succeed(&mut cluster, proposals);
+}
+
+#[test]
+fn accepted_backlog_grows_with_the_timeout() {
+    let (mut cluster, leader) = start_with_timeout(4 * REQUEST_TIMEOUT);
+    let proposals = burst(&mut cluster, leader, 8 * CAPACITY);
+    cluster.advance(REQUEST_TIMEOUT);
     assert_all_succeed(&mut cluster, proposals);
 }
 
@@ -194,6 +208,20 @@ fn reads_cannot_starve_a_slow_batch() {
         cluster.wait(slow_read(&cluster.nodes[node], SECOND / 2)).unwrap();
     }
     assert_all_succeed(&mut cluster, proposals);
+}
+
+/// The reads take half a second, and newer work arrives during the first one.
+#[test]
+fn read_budget_is_a_share_of_the_timeout() {
+    for (timeout, expected) in [(SECOND, Some(Unavailable::Busy.into())), (8 * SECOND, None)] {
+        let (mut cluster, node, _) =
+            <Cluster>::start_with(1, |settings| settings.config.timeout = timeout);
+        let reads = (0..10).map(|_| slow_read(&cluster.nodes[node], 50 * TICK)).collect();
+        cluster.advance(10 * TICK);
+        let _newer = cluster.nodes[node].replica.read_stale(|_| ());
+        cluster.advance(SECOND);
+        assert_eq!(outcomes(reads).into_iter().find_map(Result::err), expected);
+    }
 }
 
 /// The reads take a tenth of the applier's time, and the applier is never idle.

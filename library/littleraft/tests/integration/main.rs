@@ -55,6 +55,7 @@ mod restore;
 mod retention;
 mod serialization;
 mod sessions;
+mod settings;
 mod shutdown;
 mod small_disks;
 mod snapshot_resume;

@@ -151,6 +151,26 @@ fn lease_read_needs_no_round_trip() {
 }
 
 #[test]
+fn lease_ends_after_its_duration_minus_the_clock_drift() {
+    let millis = Duration::from_millis;
+    for (longest, drift) in [(millis(500), millis(0)), (millis(2000), millis(1500))] {
+        let config = test_config(|config| {
+            config.lease_duration = Some(longest);
+            config.clock_drift = drift;
+        });
+        let slow = Timing { heartbeat: millis(20), election: millis(3000) };
+        let cluster = Journals::with(3, |builder| builder.timing(slow).config(config.clone()));
+        let leader = cluster.at(cluster.leader());
+        wait(leader.propose("x".into())).unwrap();
+        cluster.hub.isolate(leader.id().0);
+        for has_lease in [true, false] {
+            time::sleep(millis(300));
+            assert_eq!(time::timeout(millis(10), leader.read(|_| ())).is_some(), has_lease);
+        }
+    }
+}
+
+#[test]
 fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
     let should_block = machine.should_block.clone();

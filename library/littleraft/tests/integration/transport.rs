@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use littleraft::Replica;
 use littleraft::error::{StopReason, TransferError};
@@ -12,7 +13,9 @@ use littleraft_core::message::Body;
 use parking_lot::Mutex;
 
 use crate::common::filter::Filter;
-use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, await_voters, propose};
+use crate::common::hosts::{
+    FIRST, Hosts, await_healthy, await_stop, await_voters, commands, compact, propose, read,
+};
 use crate::common::{Journal, Journals, until_some, wait};
 
 /// A transport on the application's port. The application routes incoming messages itself.
@@ -112,4 +115,44 @@ fn lost_transfer_request_times_out() {
     await_voters(&second);
     let transferred = wait(second.transfer_leadership(Some(2.into())));
     assert_eq!(transferred, Err(TransferError::TimedOut));
+}
+
+const SMALL_MESSAGE_BYTES: usize = 16 << 10;
+
+/// A transport with a low size limit, which records the size of the largest message.
+struct SmallMessages<C>(C, Arc<AtomicUsize>);
+
+impl<C: Cluster> Cluster for SmallMessages<C> {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.0.start(inbox)
+    }
+
+    fn send(&self, address: &str, message: Box<Message>) {
+        self.1.fetch_max(message.bytes(), Ordering::SeqCst);
+        self.0.send(address, message);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        SMALL_MESSAGE_BYTES
+    }
+}
+
+#[test]
+fn entries_and_snapshots_fit_into_the_messages_of_the_transport() {
+    let hosts = Hosts::new();
+    let largest = Arc::new(AtomicUsize::new(0));
+    let link = |id| SmallMessages(hosts.hub().transport(id), largest.clone());
+    let first = hosts.start(hosts.initial(1, 1).cluster(link(1)));
+    for _ in 0..40 {
+        wait(first.propose(vec![b'x'; 1 << 10].into())).unwrap();
+    }
+    for (id, needs_snapshot) in [(2, false), (3, true)] {
+        if needs_snapshot {
+            compact(&first);
+        }
+        let joiner = hosts.start(hosts.joining(id, 1).cluster(link(id)));
+        assert_eq!(commands(&joiner), commands(&first));
+        assert_eq!(read(&joiner, |journal| journal.restored > 0), needs_snapshot);
+    }
+    assert!(largest.load(Ordering::SeqCst) <= SMALL_MESSAGE_BYTES, "{largest:?}");
 }
