@@ -139,8 +139,9 @@ fn restarted_peer_is_redialed() {
 }
 
 #[test]
-fn unused_address_is_no_longer_dialed() {
+fn unused_address_is_no_longer_dialed_or_counted() {
     let one = start(listen_with(Options {
+        max_peers: 1,
         idle_timeout: Duration::from_secs(2),
         handshake_timeout: NEVER,
         ..Options::default()
@@ -150,6 +151,10 @@ fn unused_address_is_no_longer_dialed() {
     // Only stopping the link ends this dial.
     let (mut stream, _) = silent_peer.accept().unwrap();
     io::copy(&mut stream, &mut io::sink()).unwrap();
+
+    let two = start(listen());
+    one.send(&two.address, read(1, 2, 1));
+    two.recorder.wait_messages(1);
 }
 
 #[test]

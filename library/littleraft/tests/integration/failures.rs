@@ -7,9 +7,11 @@ use littleraft::Replica;
 use littleraft::config::Timing;
 use littleraft::disk::Disk;
 use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
+use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status};
 use littleraft_test_support::FaultyDisk;
 
+use crate::common::hosts::SHORT_TIMEOUT;
 use crate::common::{Journals, response, test_config, timing, until, until_some, wait};
 
 #[test]
@@ -86,6 +88,26 @@ fn partitioned_leader_limits_uncommitted_bytes() {
     let _accepted = cluster.at(leader).propose(vec![b'x'; max_bytes].into());
     let rejected = wait(cluster.at(leader).propose("one more".into()));
     assert_eq!(rejected, Err(Unavailable::Busy.into()));
+}
+
+/// A command that has timed out no longer counts as pending, but it stays in the leader's log.
+#[test]
+fn leader_limits_uncommitted_bytes_until_they_are_committed() {
+    let max_bytes = 10_000;
+    let config = test_config(|config| config.uncommitted_bytes = max_bytes);
+    let cluster = Journals::with(3, |builder| builder.config(config.clone()));
+    cluster.disable_elections();
+    let leader = cluster.at(cluster.leader());
+    let last = leader.status().last_index;
+    cluster.hub.isolate(leader.id().0);
+    let options = ProposeOptions::new().timeout(SHORT_TIMEOUT);
+    for _ in 0..2 {
+        assert!(wait(leader.propose_with(vec![b'x'; max_bytes].into(), options)).is_err());
+        assert_eq!(leader.status().last_index, last + 1);
+    }
+    cluster.hub.heal();
+    until("the command is committed", || leader.status().committed > last);
+    assert_eq!(wait(leader.propose("next".into())), Ok(2));
 }
 
 #[test]
