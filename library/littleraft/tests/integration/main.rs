@@ -16,6 +16,7 @@ mod corruption;
 mod custom_disk;
 mod digest_upgrades;
 mod digests;
+mod disk_contract;
 mod distant_members;
 mod durable;
 mod durable_machine;
