@@ -91,6 +91,7 @@ struct State {
     descriptors: Option<usize>,
     /// A file whose reads fail.
     unreadable: Option<PathBuf>,
+    before_next_read: Option<Box<dyn FnOnce() + Send>>,
     has_lost_power: bool,
 }
 
@@ -165,6 +166,11 @@ impl TestDisk {
 
     pub(super) fn fail_reads(&self, path: &Path) {
         self.state.lock().unreadable = Some(path.to_path_buf());
+    }
+
+    /// Runs `hook` at the start of the next read, as if the reading thread were preempted there.
+    pub(super) fn before_next_read(&self, hook: impl FnOnce() + Send + 'static) {
+        self.state.lock().before_next_read = Some(Box::new(hook));
     }
 
     pub(super) fn report_free_bytes(&self, bytes: u64) {
@@ -375,6 +381,10 @@ impl DiskFile for TestFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let hook = self.disk.state.lock().before_next_read.take();
+        if let Some(hook) = hook {
+            hook();
+        }
         let state = self.disk.state.lock();
         if state.unreadable.as_ref() == Some(&self.path) {
             return Err(io::Error::other("simulated I/O error"));

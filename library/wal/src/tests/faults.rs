@@ -9,7 +9,7 @@ use littleraft_core::{Entry, HardState, LogId, MemberId, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;
-use crate::segment::HEADER_BYTES;
+use crate::segment::{HEADER_BYTES, segment_name};
 use crate::{Error, Wal};
 
 #[test]
@@ -341,6 +341,54 @@ fn reads_respect_limits_and_detect_corruption() {
     }
     let error = reader.read(3, 7, 10_000).expect_err("corruption should be detected");
     assert!(matches!(error, Error::Corrupt(_)), "{error}");
+}
+
+#[test]
+fn corrupt_entry_is_reported_with_its_file_and_offset() {
+    let disk = Arc::new(TestDisk::default());
+    let (mut wal, _) = open(&disk).expect("opens");
+    let entries = [entry(1, 1, b"first"), entry(2, 1, b"second")].into();
+    wal.append(&[&Write { entries, ..write(1, 0, 1) }]).expect("appends");
+    let path = Path::new(DIR).join(segment_name(1));
+    let mut bytes = disk.bytes(&path);
+    // An entry ends with its payload.
+    let second = bytes.windows(5).position(|window| window == b"first").expect("finds") + 5;
+    bytes[second + 10] ^= 1;
+    disk.set_bytes(&path, bytes);
+    let Err(Error::Corrupt(found)) = wal.reader().read(1, 2, usize::MAX) else {
+        panic!("corruption should be detected");
+    };
+    assert_eq!((found.file, found.offset), (path, second as u64));
+}
+
+#[test]
+fn io_error_at_startup_names_its_remedy() {
+    for (kind, remedy) in [
+        (io::ErrorKind::PermissionDenied, "check its owner and permissions"),
+        (io::ErrorKind::ReadOnlyFilesystem, "check its owner and permissions"),
+        (io::ErrorKind::Other, "check the disk"),
+    ] {
+        let disk = Arc::new(TestDisk::default());
+        disk.fail_op(0, kind);
+        let error = open(&disk).map(drop).expect_err("first operation should fail");
+        assert!(error.to_string().contains(remedy), "{error}");
+    }
+}
+
+#[test]
+fn segment_is_not_recycled_during_a_read() {
+    let disk = Arc::new(TestDisk::default());
+    let (mut wal, _) = open(&disk).expect("opens");
+    wal.append(&[&write(1, 1, 1)]).expect("appends");
+    let reader = wal.reader();
+    disk.before_next_read(move || {
+        for index in 2..30 {
+            wal.append(&[&write(index, 1, 1), &write_with_base(index, 1)]).expect("appends");
+            wal.maintenance().expect("maintains");
+        }
+    });
+    assert_eq!(reader.read(1, 1, usize::MAX).expect("reads"), *write(1, 1, 1).entries);
+    assert!(matches!(reader.read(1, 1, usize::MAX), Err(Error::Compacted { .. })));
 }
 
 /// If only the first batch or only the next header is corrupt, the data that follows it shows that

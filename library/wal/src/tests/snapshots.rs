@@ -134,6 +134,17 @@ fn duplicate_chunks_and_gaps_are_ignored() {
 }
 
 #[test]
+fn writer_buffers_only_small_writes() {
+    let disk = Arc::new(TestDisk::default());
+    let mut writer = store(&disk).begin(&base(5)).expect("begins");
+    let before = disk.written();
+    writer.write(&short_content(5)).expect("writes");
+    assert_eq!(disk.written(), before);
+    writer.write(&content(5)).expect("writes");
+    assert!(disk.written() >= before + writer.length());
+}
+
+#[test]
 fn missing_snapshot_is_reported() {
     let disk = Arc::new(TestDisk::default());
     let store = store(&disk);
