@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
@@ -40,6 +40,21 @@ fn hash_maps_cause_no_false_alarm() {
         }
     }
     littleraft_testing::state_machine(Map::default, 0..30).unwrap();
+}
+
+#[test]
+fn overwritten_time_in_whole_seconds_is_detected() {
+    state_machine! {
+        Stamped { seconds: Option<u64> }
+        type Command = bool;
+        type Response = ();
+        fn apply(&mut self, is_stamped: bool, _: &Context) {
+            self.seconds = is_stamped.then(|| UNIX_EPOCH.elapsed().unwrap().as_secs());
+        }
+    }
+    // The requirement depends on whether a second ends during the first pass.
+    let checked = littleraft_testing::state_machine(Stamped::default, [true, false]);
+    assert_broken(checked, "", "states differ at command 0");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fmt::Debug;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use littleraft::Context;
 use littleraft::raw::{
@@ -15,6 +15,7 @@ use littleraft::transport::Codec;
 use super::{Violation, ensure, violation};
 
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
+const CLOCK: &str = "`apply` takes the time from its `Context`, and not from the system clock";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
 const DURABLE: &str = "after `sync`, the last commit is durable and survives reopening";
 const UNCOMMITTED: &str =
@@ -30,8 +31,9 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 /// state machine that stores its state on disk can compare its contents, and should use
 /// [`durable_state_machine`].
 ///
-/// Pass a few hundred commands, including invalid ones. A [`Test`](crate::Test) also covers
-/// crashes and network faults.
+/// Pass a few hundred commands, including invalid ones. The check applies them again a second
+/// later, which detects a dependence on the system clock unless its unit is longer than that. A
+/// [`Test`](crate::Test) also covers crashes and network faults.
 ///
 /// ```
 /// use std::collections::HashSet;
@@ -65,6 +67,7 @@ where
 {
     let mut one = factory();
     let mut other = factory();
+    let mut history = Vec::new();
     for (number, command) in commands.into_iter().enumerate() {
         let step = Step::new::<M>(number, &command)?;
         let mut snapshot = snapshot(&one, SNAPSHOT)?;
@@ -82,11 +85,32 @@ where
             let decoded = decoded.map_err(|error| step.violation(RESPONSES, error))?;
             step.compare(RESPONSES, "responses", &response, &decoded)?;
         }
+        let state = write(&mut self::snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;
+        history.push((step, response, state));
     }
     let restored = restore(factory(), &mut snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;
     ensure(restored == one, SNAPSHOT, || {
         format!("the final states differ: {one:?} and {restored:?}")
-    })
+    })?;
+    repeat_later(factory, history)
+}
+
+/// Checks that each step has the same response and state in another second of the system clock.
+fn repeat_later<M>(
+    factory: impl Fn() -> M,
+    history: Vec<(Step, M::Response, Vec<u8>)>,
+) -> Result<(), Violation>
+where
+    M: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    thread::sleep(Duration::from_secs(1));
+    let mut later = factory();
+    for (step, response, mut state) in history {
+        step.compare(CLOCK, "responses", &response, &step.apply(&mut later, COMMANDS)?)?;
+        let earlier = restore(factory(), &mut state, SNAPSHOT)?;
+        step.compare_states(CLOCK, &earlier, &later)?;
+    }
+    Ok(())
 }
 
 /// Runs the checks of [`state_machine`] on a state machine that is stored on disk, and checks that
@@ -272,15 +296,20 @@ fn snapshot<M: RawStateMachine>(
     snapshot.map_err(|error| violation(requirement, format!("taking a snapshot failed: {error}")))
 }
 
+fn write(snapshot: &mut impl Snapshot, requirement: &'static str) -> Result<Vec<u8>, Violation> {
+    let mut bytes = Vec::new();
+    snapshot
+        .write_to(&mut bytes)
+        .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
+    Ok(bytes)
+}
+
 fn restore<M: RawStateMachine>(
     mut machine: M,
     snapshot: &mut impl Snapshot,
     requirement: &'static str,
 ) -> Result<M, Violation> {
-    let mut bytes = Vec::new();
-    snapshot
-        .write_to(&mut bytes)
-        .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
+    let bytes = write(snapshot, requirement)?;
     machine
         .restore(&mut &bytes[..])
         .map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
