@@ -4,17 +4,19 @@ mod common;
 use std::time::Duration;
 
 use common::Counter;
+use littleraft::config::Config;
 use littleraft::request::ProposeOptions;
 use littleraft::{Context, Replica, StateMachine};
-use littleraft_testing::{App, Test};
+use littleraft_testing::{App, Test, Work};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
 async fn acknowledged_writes_survive_faults() {
-    let test = Test::new(App::new(Counter::default)).seeds(1..=20);
+    let app = App::new(Counter::default).compare(|counter| counter.0);
+    let test = Test::new(app).seeds(1..=20);
     test.run(async |cluster| {
-        cluster.inject_faults(); // crashes, partitions, pauses, wiped and full disks
+        cluster.inject_faults(); // crashes, partitions, slowness, wrong clocks and lost disks
         let mut acknowledged = 0;
         for _ in 0..100 {
             acknowledged += u64::from(cluster.any().await.propose(1).await.is_ok());
@@ -35,6 +37,54 @@ async fn isolated_leader_serves_no_reads() {
         cluster.replica(new).propose(1).await.unwrap();
         let read = cluster.replica(old).read(|counter| counter.0);
         assert!(read.await.is_err());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_replica_delays_only_its_own_clients() {
+    let test = Test::new(App::new(Counter::default));
+    let test = test.duration(Work::Apply, Duration::from_millis(50));
+    test.run(async |cluster| {
+        let leader = cluster.leader().await;
+        let follower = leader % 3 + 1;
+        cluster.slow_down(follower, Work::Apply, Duration::from_secs(2));
+        let start = Instant::now();
+        cluster.replica(leader).propose(1).await.unwrap();
+        assert!(start.elapsed() < Duration::from_millis(100));
+        assert_eq!(cluster.replica(follower).read(|counter| counter.0).await, Ok(1));
+        assert!(start.elapsed() > Duration::from_secs(2));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_time_follows_a_wrong_clock_gradually() {
+    let test = Test::new(App::new(Counter::default));
+    test.run(async |cluster| {
+        let leader = cluster.leader().await;
+        let before = cluster.replica(leader).status().time;
+        cluster.shift_clock(leader, 3_600);
+        sleep(Duration::from_secs(100)).await;
+        let elapsed = cluster.replica(leader).status().time.duration_since(before).unwrap();
+        assert!((101..=200).contains(&elapsed.as_secs()), "{elapsed:?}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn learner_with_its_own_settings_serves_reads() {
+    let app = App::with(|builder, _| {
+        let mut config = Config::default();
+        if builder.id().0 == 4 {
+            config.timeout = Duration::from_secs(1);
+        }
+        builder.config(config).start(Counter::default)
+    });
+    let test = Test::new(app).learners(1).production_retention();
+    test.run(async |cluster| {
+        cluster.replica(1).propose(1).await.unwrap();
+        assert_eq!(cluster.replica(4).read(|counter| counter.0).await, Ok(1));
     })
     .await;
 }

@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
-use std::io;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use std::{fmt, io};
 
 use axum::extract::{Path, State};
 use littleraft::config::{Config, Timing};
-use littleraft::disk::MemoryDisk;
+use littleraft::disk::{Disk, DiskFile, MemoryDisk};
 use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::transport::{Cluster, Inbox, Message};
@@ -77,10 +77,55 @@ impl Cluster for Service {
     }
 }
 
+/// A file on the simulated disk, as the storage of redb.
+struct Backend(Arc<dyn DiskFile>);
+
+impl redb::StorageBackend for Backend {
+    fn len(&self) -> io::Result<u64> {
+        self.0.length()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let is_complete = self.0.read_at(out, offset)? == out.len();
+        is_complete.then_some(()).ok_or(io::ErrorKind::UnexpectedEof.into())
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.reserve(len) // The file never shrinks.
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write_at(data, offset)
+    }
+}
+
+impl fmt::Debug for Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Backend")
+    }
+}
+
+fn open_on(disk: &dyn Disk) -> io::Result<Store> {
+    let path = "/state/store.redb".as_ref();
+    let file = disk.open(path).or_else(|_| disk.create(path))?;
+    disk.sync_dir("/state".as_ref())?;
+    let database = redb::Builder::new().create_with_backend(Backend(file));
+    Store::load(database.map_err(io::Error::other)?)
+}
+
+fn values(store: &Store) -> Vec<Option<String>> {
+    let view = store.view().unwrap();
+    (0..60).map(|number| view.get(&number.to_string()).unwrap()).collect()
+}
+
 #[tokio::test(start_paused = true)]
 async fn acknowledged_writes_survive_random_faults() {
-    let app = App::with(|builder, _| builder.start_durable(Store::open));
-    let test = Test::new(app).seeds(1..=3);
+    let app = App::with(|builder, disk| builder.start_any(move || open_on(&*disk).unwrap()));
+    let test = Test::new(app.compare(values)).seeds(1..=3);
     test.run(async |cluster| {
         cluster.inject_faults();
         let mut acknowledged = Vec::new();
@@ -92,12 +137,7 @@ async fn acknowledged_writes_survive_random_faults() {
             }
             sleep(Duration::from_millis(cluster.random(800))).await;
         }
-        let values = cluster.assert_agreement(|store| {
-            let view = store.view().unwrap();
-            let values = (0..60).map(|number| view.get(&number.to_string()).unwrap());
-            values.collect::<Vec<_>>()
-        });
-        let values = values.await;
+        let values = cluster.assert_agreement(values).await;
         assert!(!acknowledged.is_empty());
         for number in acknowledged {
             assert_eq!(values[number], Some(format!("value {number}")));

@@ -45,6 +45,6 @@ async fn main() -> ExitCode {
     })
     .await;
     let mut report = Report::new("virtual_time", &options);
-    report.check("a virtual hour", "s", Spread::of(&seconds), Bound::AtMost(5.0));
+    report.check("a virtual hour", "s", Spread::of(&seconds), Bound::AtMost(2.5));
     report.finish()
 }

@@ -52,4 +52,6 @@ pub mod internal;
 mod test_cluster;
 
 pub use conformance::{Violation, cluster, durable_state_machine, state_machine};
+#[doc(inline)]
+pub use littleraft::internal::Work;
 pub use test_cluster::{App, Test, TestCluster};

@@ -1,12 +1,9 @@
 //! Slow links, each with a latency, a bandwidth and a queue.
-//!
-//! Each message class behaves like a TCP connection. It delivers its messages in order, and keeps
-//! the link's queue full while it has a backlog, which delays the other classes.
 
 use std::collections::BTreeMap;
 
 use littleraft_core::Message;
-use littleraft_core::message::MessageClass;
+use littleraft_testing::internal::network::NarrowLink;
 use littleraft_testing::internal::random::Random;
 
 use crate::clock::{MILLI, SECOND};
@@ -28,11 +25,8 @@ pub(crate) struct Links {
 }
 
 struct Link {
-    limits: Limits,
-    /// When all messages so far will have been transmitted.
-    free_at: u64,
-    /// The same for each class.
-    classes: BTreeMap<MessageClass, u64>,
+    latency: u64,
+    narrow: NarrowLink,
 }
 
 /// The size of the largest message that passes a blackhole.
@@ -59,21 +53,12 @@ impl Links {
         if self.blackhole == Some(from) && message.bytes() > MTU {
             return None;
         }
-        let link = self.links.entry((from, to)).or_insert_with(|| Link {
-            limits: Limits {
-                latency: self.limits.latency / random.pick(&[1, 1, 1, 10]),
-                bytes_per_second: self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]),
-                ..self.limits
-            },
-            free_at: 0,
-            classes: BTreeMap::new(),
+        let link = self.links.entry((from, to)).or_insert_with(|| {
+            let latency = self.limits.latency / random.pick(&[1, 1, 1, 10]);
+            let bytes_per_second = self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]);
+            Link { latency, narrow: NarrowLink::new(bytes_per_second, self.limits.queue) }
         });
-        let duration = link.limits.transfer_time(message.bytes());
-        let start = link.free_at.clamp(now, now + link.limits.queue);
-        link.free_at = link.free_at.max(now) + duration;
-        let end = link.classes.entry(message.class()).or_default();
-        *end = start.max(*end) + duration;
-        Some(*end + link.limits.latency - now)
+        Some(link.narrow.transmit(now, message) + link.latency - now)
     }
 }
 

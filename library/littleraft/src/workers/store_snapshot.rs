@@ -17,8 +17,8 @@ use littleraft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, S
 use littleraft_core::{Codec, LogId, MemberId, SnapshotMeta};
 use littleraft_wal::SnapshotWriter;
 
-use crate::runtime::host::TaskKind;
 use crate::runtime::host::threads::block_on;
+use crate::runtime::host::{TaskKind, Work};
 use crate::state_machine::raw::Stager;
 use crate::state_machine::replicated::snapshot_format::{FullSnapshot, is_intact, read_with};
 use crate::storage::snapshot_files::SnapshotFiles;
@@ -152,6 +152,7 @@ impl SnapshotReceiver {
     /// Makes the snapshot durable and visible if it is complete and intact, and deletes it
     /// otherwise.
     async fn finish(&self, partial: Partial, appended: io::Result<()>) -> io::Result<()> {
+        self.workers.host.take_time_for(Work::StageSnapshot).await;
         match partial.sink {
             Sink::File(file) if appended.is_ok() && is_intact(file.checksum()) => {
                 file.finish().map(drop).map_err(io::Error::other)

@@ -1,6 +1,9 @@
-//! The partitions between hosts, and the order of the messages on each link.
+//! The partitions between hosts, and the order and the bandwidth of each link.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use littleraft_core::Message;
+use littleraft_core::message::MessageClass;
 
 /// The state of the links between numbered hosts.
 #[derive(Default)]
@@ -27,5 +30,36 @@ impl Network {
         let last = self.arrivals.entry(link).or_default();
         *last = arrival.max(*last + 1);
         *last
+    }
+}
+
+/// A link with limited bandwidth. Times are in nanoseconds.
+///
+/// Each message class behaves like a TCP connection. It delivers its messages in order, and keeps
+/// the link's queue full while it has a backlog, which delays the other classes.
+pub struct NarrowLink {
+    bytes_per_second: u64,
+    /// The time that a full queue takes to drain.
+    queue: u64,
+    /// When all messages so far will have been transmitted.
+    free_at: u64,
+    /// The same for each class.
+    classes: BTreeMap<MessageClass, u64>,
+}
+
+impl NarrowLink {
+    /// Creates an idle link.
+    pub fn new(bytes_per_second: u64, queue: u64) -> Self {
+        Self { bytes_per_second, queue, free_at: 0, classes: BTreeMap::new() }
+    }
+
+    /// Returns the time at which a message that is sent `now` has been transmitted.
+    pub fn transmit(&mut self, now: u64, message: &Message) -> u64 {
+        let duration = message.bytes() as u64 * 1_000_000_000 / self.bytes_per_second;
+        let start = self.free_at.clamp(now, now + self.queue);
+        self.free_at = self.free_at.max(now) + duration;
+        let end = self.classes.entry(message.class()).or_default();
+        *end = start.max(*end) + duration;
+        *end
     }
 }

@@ -1,6 +1,7 @@
 //! The code that a simulated host runs at each start.
 
 use std::any::Any;
+use std::fmt::Debug;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,6 +12,8 @@ use littleraft::error::StartError;
 use littleraft::raw::{InMemory, RawStateMachine};
 use littleraft::{Builder, Replica};
 
+use super::divergence::{Comparer, Projection, Values, comparer};
+
 /// The application that a host runs: a replica, and optionally the tasks around it.
 ///
 /// A host starts it again after each crash. All hosts share its closures, so create the state of a
@@ -18,6 +21,7 @@ use littleraft::{Builder, Replica};
 pub struct App<M: RawStateMachine> {
     start: Rc<dyn Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError>>,
     tasks: Vec<Rc<dyn Fn(Replica<M>) -> LocalBoxFuture<'static, ()>>>,
+    projection: Option<Projection<M>>,
 }
 
 littleraft_core::impl_debug!(App<M: RawStateMachine>);
@@ -37,14 +41,16 @@ impl<M: RawStateMachine> App<M> {
     /// Starts the replica with your own settings, or with a durable state machine.
     ///
     /// The builder already has its id, its members, its transport and its disk, which `start` must
-    /// not replace. With [`start_durable`](Builder::start_durable), the state is in a temporary
+    /// not replace. Use [`Builder::id`] for settings that differ between hosts.
+    ///
+    /// With [`start_durable`](Builder::start_durable), the state is in a temporary
     /// directory on the real disk, where a crash loses nothing. To test how your state machine
     /// syncs, store it on the simulated disk that `start` receives, and call
     /// [`start_any`](Builder::start_any).
     pub fn with(
         start: impl Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError> + 'static,
     ) -> Self {
-        Self { start: Rc::new(start), tasks: Vec::new() }
+        Self { start: Rc::new(start), tasks: Vec::new(), projection: None }
     }
 
     /// Adds a task that runs in each replica's process, such as a leader-only job.
@@ -57,6 +63,29 @@ impl<M: RawStateMachine> App<M> {
     ) -> Self {
         self.tasks.push(Rc::new(move |replica| task(replica).boxed_local()));
         self
+    }
+
+    /// Compares a part of the state throughout the run, such as `Clone::clone`. The test fails as
+    /// soon as two replicas have different values at the same log index, and names that index.
+    ///
+    /// Responses and [digests](littleraft::StateMachine::digest) are always compared in this way.
+    /// The order within a response is ignored, because that of a `HashMap` is arbitrary.
+    ///
+    /// `value` runs after each entry, or after each commit of a durable state machine, and after a
+    /// snapshot is restored. It must therefore be fast. Replicas with different types of state
+    /// machine are not compared.
+    pub fn compare<T: PartialEq + Debug + Send + 'static>(
+        mut self,
+        value: impl Fn(&M) -> T + Send + Sync + 'static,
+    ) -> Self {
+        self.projection = Some(Arc::new(move |machine, comparison| {
+            comparison.assert_equal("states", value(machine));
+        }));
+        self
+    }
+
+    pub(super) fn comparer(&self, values: Arc<Values>, host: u64) -> Comparer {
+        comparer(values, host, self.projection.clone())
     }
 
     pub(super) fn start(
@@ -74,6 +103,10 @@ impl<M: RawStateMachine> App<M> {
 
 impl<M: RawStateMachine> Clone for App<M> {
     fn clone(&self) -> Self {
-        Self { start: self.start.clone(), tasks: self.tasks.clone() }
+        Self {
+            start: self.start.clone(),
+            tasks: self.tasks.clone(),
+            projection: self.projection.clone(),
+        }
     }
 }

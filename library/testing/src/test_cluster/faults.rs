@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::select;
 use littleraft::error::StopReason;
+use littleraft::internal::Work;
 use littleraft::membership::Role;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::TestCluster;
@@ -16,6 +18,17 @@ use super::TestCluster;
 /// The limits for the duration of an episode: shorter than an election timeout, longer than that,
 /// and longer than the timeout of a request.
 const MAX_EPISODE_MILLIS: [u64; 3] = [300, 2_000, 12_000];
+/// The limit for the slowdown of each kind of work, in milliseconds.
+const MAX_SLOWDOWNS: [(Work, u64); 5] = [
+    (Work::Apply, 100),
+    (Work::Commit, 1_000),
+    (Work::Sync, 1_000),
+    (Work::WriteSnapshot, 5_000),
+    (Work::StageSnapshot, 5_000),
+];
+/// The limit for the jump of a clock. A service that survives the longest episode survives it too.
+const MAX_JUMP_SECONDS: u64 = 10;
+const BANDWIDTHS: [u64; 2] = [16 << 10, 1 << 20];
 
 impl<M: RawStateMachine> TestCluster<M> {
     /// Starts to inject random faults in the background, until
@@ -23,8 +36,9 @@ impl<M: RawStateMachine> TestCluster<M> {
     ///
     /// Every few seconds, one or two faults begin, often on the leader and during a write. They are
     /// those of this type's methods, and a power failure of all hosts. After at most 12 seconds,
-    /// the cluster is [healed](Self::heal) and the affected hosts restart. A disk is only wiped
-    /// while three or more voters are intact, so no acknowledged write may be lost.
+    /// the cluster is [healed](Self::heal) and the affected hosts restart. A clock jumps by at most
+    /// ten seconds. A disk is only wiped while three or more voters are intact, so no acknowledged
+    /// write may be lost.
     ///
     /// A replica that refuses to restart fails the test.
     pub fn inject_faults(&self) {
@@ -48,56 +62,79 @@ impl<M: RawStateMachine> TestCluster<M> {
             return;
         }
         for _ in 0..=self.random(2) {
-            // Most bugs need a fault while a request is in flight.
-            let write = self.hosts.shared.writes.notified();
-            let _ = timeout(Duration::from_millis(500), write).await;
-            self.sleep_up_to(5).await;
-            self.inject_one(&was_up);
+            self.inject_during_write(&was_up).await;
         }
         self.sleep_up_to(self.pick(&MAX_EPISODE_MILLIS)).await;
         self.heal();
         self.restart_crashed(was_up);
     }
 
+    /// Most bugs need a fault while a request is in flight.
+    async fn inject_during_write(&self, hosts: &[u64]) {
+        // A commit is too short to be hit often by chance.
+        if self.random(4) == 0
+            && let Some(id) = next_writer(&self.hosts.shared.commits).await
+            && hosts.contains(&id)
+        {
+            return self.crash(id);
+        }
+        next_writer(&self.hosts.shared.syncs).await;
+        self.sleep_up_to(5).await;
+        self.inject_one(hosts);
+    }
+
     fn inject_one(&self, hosts: &[u64]) {
         let leader = self.current_leader().filter(|_| self.random(2) == 0);
         let id = leader.unwrap_or_else(|| self.pick(hosts));
-        match self.random(12) {
+        let other = self.pick(hosts);
+        match self.random(16) {
             0..=2 => self.crash(id),
             3 => hosts.iter().for_each(|id| self.crash(*id)),
             4 | 5 => self.pause(id),
-            6 | 7 => self.isolate(id),
-            8 => match self.pick(hosts) {
-                from if from == id => self.isolate(id),
-                from => self.cut(from, id),
-            },
-            9 => self.delay(id, Duration::from_millis(self.random(500))),
-            10 => self.fill_disk(id),
+            6..=8 if other != id && self.random(2) == 0 => self.cut(other, id),
+            6..=8 => self.isolate(id),
+            9 if other != id => self.slow_down_link(id, other),
+            9 | 10 => self.delay(id, Duration::from_millis(self.random(500))),
+            11 | 12 => {
+                let (work, max) = self.pick(&MAX_SLOWDOWNS);
+                self.slow_down(id, work, Duration::from_millis(self.random(max)));
+            }
+            13 => {
+                let seconds = 1 + self.random(MAX_JUMP_SECONDS) as i64;
+                self.shift_clock(id, self.pick(&[-seconds, seconds]));
+            }
+            14 => self.fill_disk(id),
             _ if self.can_lose_a_disk() => self.wipe(id),
             _ => self.crash(id),
         }
     }
 
-    /// Returns whether all hosts are up and agree that they are the voters, at least three of which
-    /// have the state.
+    fn slow_down_link(&self, from: u64, to: u64) {
+        if self.random(2) == 0 {
+            self.delay_link(from, to, Duration::from_millis(self.random(500)));
+        } else {
+            self.limit_bandwidth(from, to, self.pick(&BANDWIDTHS));
+        }
+    }
+
+    /// Returns whether all hosts are up and agree that they are the members, and at least three
+    /// voters have the state.
     fn can_lose_a_disk(&self) -> bool {
         let statuses = self.ids().into_iter().map(|id| self.hosts.status(id));
         let Some(statuses) = statuses.collect::<Option<Vec<Status>>>() else {
             return false;
         };
+        let voters = || statuses.iter().filter(|status| status.is_voter);
         let is_settled = |status: &Status| {
-            let all_vote = status.members.iter().all(|member| {
-                member.role == Some(Role::Voter)
-                    && member.next_role == Some(Role::Voter)
-                    && member.replacement.is_none()
-            });
-            all_vote
-                && status.is_voter
+            let members = || status.members.iter();
+            let listed_voters = members().filter(|member| member.role == Some(Role::Voter));
+            members().all(|member| member.role == member.next_role && member.replacement.is_none())
+                && listed_voters.count() == voters().count()
                 && status.stopped.is_none()
                 && status.members.len() == statuses.len()
                 && status.members_version == statuses[0].members_version
         };
-        let full = statuses.iter().filter(|status| !status.is_witness());
+        let full = voters().filter(|status| !status.is_witness());
         full.count() >= 3 && statuses.iter().all(is_settled)
     }
 
@@ -119,14 +156,21 @@ impl<M: RawStateMachine> TestCluster<M> {
             return self.hosts.get(id).restart.is_some();
         };
         let has_failed = status.stopped.as_ref().is_some_and(StopReason::is_failure);
-        has_failed && self.hosts.get(id).disk.has_failed_operation()
+        has_failed && self.hosts.get(id).hardware.disk.has_failed_operation()
     }
 
     async fn sleep_up_to(&self, millis: u64) {
         sleep(Duration::from_millis(self.random(millis))).await;
     }
 
-    fn pick(&self, choices: &[u64]) -> u64 {
+    fn pick<T: Clone>(&self, choices: &[T]) -> T {
         self.hosts.shared.lock().random.pick(choices)
     }
+}
+
+/// Waits briefly for a host to begin a write, and returns that host.
+async fn next_writer(writers: &watch::Sender<u64>) -> Option<u64> {
+    let mut writer = writers.subscribe();
+    timeout(Duration::from_millis(500), writer.changed()).await.ok()?.ok()?;
+    Some(*writer.borrow())
 }

@@ -14,7 +14,7 @@ use std::{fs, mem};
 
 use littleraft::config::Config;
 use littleraft::error::StartError;
-use littleraft::internal::{self, VirtualProcess, VirtualTimeGuard};
+use littleraft::internal::{self, VirtualProcess, VirtualTimeGuard, Work};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use littleraft::{Builder, Replica};
@@ -23,7 +23,8 @@ use tempfile::TempDir;
 use tokio::time::sleep_until;
 
 use super::app::{AnyReplica, App};
-use super::process::Process;
+use super::divergence::{Comparer, Values};
+use super::process::{Hardware, Process};
 use super::shared::{Shared, Transport};
 use crate::internal::disk::{LOG_DIR, SimDisk};
 
@@ -35,12 +36,22 @@ const ROUNDS_MAX: usize = 1_000;
 /// The number of such turns at one virtual time that indicates an endless loop.
 const BUSY_TURNS_MAX: usize = 1_000;
 
+/// The settings of a test that apply to all of its hosts.
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    /// The number of initial members.
+    pub(super) voters: u64,
+    pub(super) has_frequent_snapshots: bool,
+    /// The duration of each kind of work, unless it is the default.
+    pub(super) durations: BTreeMap<Work, Duration>,
+}
+
 /// All hosts of a run. No `RefCell` of this type is borrowed while the application's code runs,
 /// because that code may call back into the cluster.
 pub(super) struct Hosts {
     pub(super) shared: Arc<Shared>,
-    /// The number of initial members.
-    size: u64,
+    settings: Settings,
+    values: Arc<Values>,
     /// Holds the files of durable state machines.
     dir: TempDir,
     hosts: RefCell<BTreeMap<u64, Host>>,
@@ -49,7 +60,7 @@ pub(super) struct Hosts {
 
 #[derive(Default)]
 pub(super) struct Host {
-    pub(super) disk: SimDisk,
+    pub(super) hardware: Hardware,
     pub(super) is_paused: bool,
     /// Starts the application that the host ran last.
     pub(super) restart: Option<Rc<dyn Fn(&Rc<Hosts>) -> Result<(), StartError>>>,
@@ -65,11 +76,12 @@ pub(super) struct Running {
 }
 
 impl Hosts {
-    pub(super) fn new(seed: u64, size: u64) -> Rc<Self> {
+    pub(super) fn new(seed: u64, settings: Settings) -> Rc<Self> {
         let dir = TempDir::new().expect("temporary directory should be writable");
         Rc::new(Self {
             shared: Shared::new(seed),
-            size,
+            settings,
+            values: Arc::default(),
             dir,
             hosts: RefCell::default(),
             is_over: Cell::new(false),
@@ -113,9 +125,10 @@ impl Hosts {
         let restart = Rc::new(move |hosts: &Rc<Self>| hosts.start(id, &same_app).map(drop));
         let previous = self.get(id).restart.replace(restart);
         drop(previous);
-        let disk = self.get(id).disk.clone();
+        let disk = self.get(id).hardware.disk.clone();
         let builder = self.builder(id).disk(disk.clone());
-        let replica = app.start(self.attach(id, builder, true), Arc::new(disk))?;
+        let comparer = app.comparer(self.values.clone(), id);
+        let replica = app.start(self.attach(id, builder, Some(comparer)), Arc::new(disk))?;
         assert!(
             self.shared.is_listening(id) || replica.status().stopped.is_some(),
             "replica {id} does not use the simulated network; start it with the builder that \
@@ -136,23 +149,27 @@ impl Hosts {
 
     fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
         let builder = Replica::builder(id).data_dir(LOG_DIR).state_dir(self.state_dir(id));
-        if id <= self.size {
-            builder.members((1..=self.size).map(|id| (id, address(id))))
+        if id <= self.settings.voters {
+            builder.members((1..=self.settings.voters).map(|id| (id, address(id))))
         } else {
             let others = self.ids().into_iter().filter(|other| *other != id);
             builder.address(address(id)).join(others.map(address))
         }
     }
 
-    /// Makes a builder start its replica in a new process on this host.
+    /// Makes a builder start its replica in a new process on this host. Only the replica of an
+    /// [`App`] has a `comparer`.
     pub(super) fn attach<M: RawStateMachine>(
         self: &Rc<Self>,
         id: u64,
         builder: Builder<M>,
-        has_frequent_snapshots: bool,
+        comparer: Option<Comparer>,
     ) -> Builder<M> {
         self.add(id);
-        let (process, host) = Process::new(&self.shared, id);
+        let has_frequent_snapshots = comparer.is_some() && self.settings.has_frequent_snapshots;
+        let hardware = self.get(id).hardware.clone();
+        let durations = self.settings.durations.clone();
+        let (process, host) = Process::new(&self.shared, id, hardware, durations, comparer);
         let starter = Starter {
             local: SendWrapper::new((self.clone(), process)),
             id,
@@ -175,7 +192,7 @@ impl Hosts {
         let mut host = self.get(id);
         let processes = mem::take(&mut host.processes);
         let running = host.running.take();
-        let disk = host.disk.clone();
+        let disk = host.hardware.disk.clone();
         host.is_paused = false;
         drop(host);
         if processes.is_empty() {
@@ -189,7 +206,7 @@ impl Hosts {
         for process in processes {
             let mut process =
                 process.try_borrow_mut().expect("a task should not crash its own host");
-            process.interrupt(&disk);
+            process.interrupt();
         }
         drop(running);
         disk.cut_power(&mut self.shared.lock().random);
@@ -197,7 +214,7 @@ impl Hosts {
 
     /// Replaces the disk of a crashed host with an empty one.
     pub(super) fn wipe(&self, id: u64) {
-        self.get(id).disk = SimDisk::default();
+        self.get(id).hardware.disk = SimDisk::default();
         let dir = self.state_dir(id);
         if dir.exists() {
             fs::remove_dir_all(dir).expect("state directory should be removable");
@@ -230,6 +247,7 @@ impl Hosts {
             // Wakeups during the rounds need not reach the runtime, because another round follows.
             self.shared.driver.take();
             let is_idle = (0..ROUNDS_MAX).any(|_| !self.run_round());
+            self.shared.raise_failure();
             busy_turns += usize::from(!is_idle);
             assert!(
                 busy_turns < BUSY_TURNS_MAX,
@@ -278,7 +296,7 @@ impl Hosts {
     }
 }
 
-fn address(id: u64) -> String {
+pub(super) fn address(id: u64) -> String {
     format!("host-{id}")
 }
 

@@ -2,6 +2,8 @@
 
 mod agreement;
 mod app;
+mod conditions;
+mod divergence;
 mod faults;
 mod hosts;
 mod process;
@@ -12,9 +14,11 @@ use std::any::type_name;
 use std::future::pending;
 use std::marker::PhantomData;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use littleraft::error::StartError;
+use littleraft::internal::Work;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{State, Status};
 use littleraft::transport::Cluster;
@@ -24,8 +28,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 pub use self::app::App;
+use self::conditions::QUEUE_NANOS;
 use self::hosts::Hosts;
 pub use self::run::Test;
+use crate::internal::network::NarrowLink;
 
 /// The resolution of tokio's clock.
 const TICK: Duration = Duration::from_millis(1);
@@ -70,6 +76,12 @@ impl<M: RawStateMachine> TestCluster<M> {
             panic!("host {id} does not run `{name}`; use `TestCluster::view` after an upgrade");
         };
         replica
+    }
+
+    /// Returns the address of a host, for a [membership change](Replica::change_members). The host
+    /// need not exist yet.
+    pub fn address(&self, id: u64) -> String {
+        hosts::address(id)
     }
 
     /// Returns whether a host is up, which it is from its start until a crash.
@@ -143,7 +155,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         let awake = self.ids().into_iter().filter(|id| !self.hosts.get(*id).is_paused);
         let statuses: Vec<_> = awake.filter_map(|id| self.hosts.status(id)).collect();
         let has_majority = |leader: &&Status| {
-            let cut = &self.hosts.shared.lock().network.cut;
+            let cut = &self.hosts.shared.lock().conditions.network.cut;
             let follows = |status: &Status| {
                 let from = leader.id.0;
                 let to = status.id.0;
@@ -229,45 +241,88 @@ impl<M: RawStateMachine> TestCluster<M> {
     pub fn isolate(&self, id: u64) {
         self.hosts.assert_exists(id);
         let others = self.ids().into_iter();
-        self.hosts.shared.lock().network.separate(id, others);
+        self.hosts.shared.lock().conditions.network.separate(id, others);
         self.record(format!("{id} is isolated"));
     }
 
     /// Drops all messages from one host to another. The opposite direction is unaffected.
     pub fn cut(&self, from: u64, to: u64) {
-        self.hosts.assert_exists(from);
-        self.hosts.assert_exists(to);
-        self.hosts.shared.lock().network.cut.insert((from, to));
+        let link = self.link(from, to);
+        self.hosts.shared.lock().conditions.network.cut.insert(link);
         self.record(format!("the link from {from} to {to} is cut"));
     }
 
     /// Delays each message from or to a host, in addition to the usual one or two milliseconds.
     pub fn delay(&self, id: u64, delay: Duration) {
         self.hosts.assert_exists(id);
-        self.hosts.shared.lock().delays.insert(id, delay);
+        self.hosts.shared.lock().conditions.host_delays.insert(id, delay);
         self.record(format!("the messages of {id} are delayed by {delay:?}"));
+    }
+
+    /// Like [`delay`](Self::delay), for only the messages from one host to another.
+    pub fn delay_link(&self, from: u64, to: u64, delay: Duration) {
+        let link = self.link(from, to);
+        self.hosts.shared.lock().conditions.link_delays.insert(link, delay);
+        self.record(format!("the link from {from} to {to} is delayed by {delay:?}"));
+    }
+
+    /// Limits the bandwidth from one host to another. As with TCP, heartbeats have their own
+    /// connection, so they overtake entries and snapshots.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `bytes_per_second` is zero.
+    pub fn limit_bandwidth(&self, from: u64, to: u64, bytes_per_second: u64) {
+        assert!(bytes_per_second > 0, "the bandwidth is zero; use `TestCluster::cut` instead");
+        let link = self.link(from, to);
+        let narrow = NarrowLink::new(bytes_per_second, QUEUE_NANOS);
+        self.hosts.shared.lock().conditions.narrow_links.insert(link, narrow);
+        self.record(format!("the link from {from} to {to} is limited to {bytes_per_second} B/s"));
+    }
+
+    /// Makes a kind of work take `extra` longer than [usual](Test::duration) on a host, also after
+    /// a restart. Work that has already begun is not affected.
+    pub fn slow_down(&self, id: u64, work: Work, extra: Duration) {
+        self.hosts.assert_exists(id);
+        self.hosts.shared.lock().conditions.slowdowns.insert((id, work), extra);
+        self.record(format!("{work:?} takes {extra:?} longer on {id}"));
+    }
+
+    /// Makes the wall clock of a host jump forward, or backward if `seconds` is negative. The clock
+    /// stays wrong after a restart.
+    ///
+    /// This affects the [timestamps](littleraft::Context::time) of the entries that the host
+    /// appends as the leader. It affects neither timeouts nor your own calls of `SystemTime::now`.
+    pub fn shift_clock(&self, id: u64, seconds: i64) {
+        self.hosts.get(id).hardware.clock_error.fetch_add(seconds, Ordering::Relaxed);
+        self.record(format!("the clock of {id} jumps by {seconds:+} s"));
     }
 
     /// Takes all free space on a host's disk. The log can still use the few kilobytes that it has
     /// preallocated, and any space that it frees.
     pub fn fill_disk(&self, id: u64) {
-        self.hosts.get(id).disk.set_free_space(Some(0));
+        self.hosts.get(id).hardware.disk.set_free_space(Some(0));
         self.record(format!("the disk of {id} is full"));
     }
 
-    /// Ends all partitions, delays and pauses, and frees all disks. Crashed hosts stay down.
+    /// Ends all partitions, pauses, delays and slowdowns, frees all disks, and corrects all clocks.
+    /// Crashed hosts stay down.
     pub fn heal(&self) {
         for id in self.ids() {
             let mut host = self.hosts.get(id);
             host.is_paused = false;
-            host.disk.set_free_space(None);
+            host.hardware.disk.set_free_space(None);
+            host.hardware.clock_error.store(0, Ordering::Relaxed);
         }
-        let mut state = self.hosts.shared.lock();
-        state.network.cut.clear();
-        state.delays.clear();
-        drop(state);
+        self.hosts.shared.lock().conditions.clear();
         self.record("the cluster is healed".into());
         self.hosts.shared.driver.wake();
+    }
+
+    fn link(&self, from: u64, to: u64) -> (u64, u64) {
+        self.hosts.assert_exists(from);
+        self.hosts.assert_exists(to);
+        (from, to)
     }
 
     fn record(&self, event: String) {
@@ -281,10 +336,10 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// the clock and the transport, so use it to test how replicas are configured and find each
     /// other.
     ///
-    /// You keep the handle, and choose the disk. Crashes, pauses and network faults affect the
-    /// replica, but all other methods ignore it.
+    /// You keep the handle, and choose the disk. The replica is affected by all faults except those
+    /// of the disk, but it is not compared, and all other methods ignore it.
     pub fn attach<N: RawStateMachine>(&self, id: u64, builder: Builder<N>) -> Builder<N> {
-        self.hosts.attach(id, builder, false)
+        self.hosts.attach(id, builder, None)
     }
 
     /// Returns the transport that [`attach`](Self::attach) sets, so that you can wrap it.

@@ -1,6 +1,7 @@
 //! Runs a test once per seed, and reports a failure.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::env;
 use std::marker::PhantomData;
 use std::ops::RangeInclusive;
@@ -9,7 +10,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use littleraft::internal::VirtualTimeGuard;
+use littleraft::internal::{VirtualTimeGuard, Work};
+use littleraft::membership::MemberChange;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use send_wrapper::SendWrapper;
@@ -17,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::hosts::Hosts;
+use super::hosts::{Hosts, Settings};
 use super::{App, TestCluster};
 
 /// The environment variable that selects one seed.
@@ -28,29 +30,56 @@ const ALIGNMENT: Duration = Duration::from_millis(1 << 18);
 
 /// A test that runs once per seed, each time on a new [`TestCluster`].
 ///
-/// The seed determines the latencies, the order of the replicas' tasks and the random faults. By
-/// default, each replica takes a snapshot about every 20 entries and keeps no older entries, so
-/// that a short test includes restores and snapshot transfers. Set
-/// [`snapshot_entries`](littleraft::config::Config::snapshot_entries) to override that.
+/// The seed determines the latencies, the order of the replicas' tasks and the random faults.
 #[must_use = "a test does nothing until `run` is awaited"]
 pub struct Test<M: RawStateMachine> {
     app: App<M>,
-    replicas: u64,
+    settings: Settings,
+    learners: u64,
     seeds: RangeInclusive<u64>,
     time_limit: Duration,
 }
 
-littleraft_core::impl_debug!(Test<M: RawStateMachine> { replicas, seeds, time_limit });
+littleraft_core::impl_debug!(Test<M: RawStateMachine> { settings, learners, seeds, time_limit });
 
 impl<M: RawStateMachine> Test<M> {
     /// Creates a test in which each host runs `app`.
     pub fn new(app: App<M>) -> Self {
-        Self { app, replicas: 3, seeds: 1..=1, time_limit: Duration::from_secs(600) }
+        let settings =
+            Settings { voters: 3, has_frequent_snapshots: true, durations: BTreeMap::new() };
+        Self { app, settings, learners: 0, seeds: 1..=1, time_limit: Duration::from_secs(600) }
     }
 
     /// Sets the number of initial members. Defaults to 3.
     pub fn replicas(mut self, count: u64) -> Self {
-        self.replicas = count;
+        self.settings.voters = count;
+        self
+    }
+
+    /// Adds learners, whose ids follow those of the initial members. They have joined when the test
+    /// starts, and are not promoted. Defaults to 0.
+    pub fn learners(mut self, count: u64) -> Self {
+        self.learners = count;
+        self
+    }
+
+    /// Sets the virtual time that a kind of work takes on every host. Unlike a
+    /// [slowdown](TestCluster::slow_down), this is not a fault, so it lasts for the whole run.
+    ///
+    /// By default, a sync and a commit take up to 3 ms, and other work takes no time.
+    pub fn duration(mut self, work: Work, duration: Duration) -> Self {
+        self.settings.durations.insert(work, duration);
+        self
+    }
+
+    /// Makes the replicas take snapshots and retain their log as they do in production.
+    ///
+    /// By default, each replica takes a snapshot about every 20 entries and keeps no older entries,
+    /// so that a short test includes restores and snapshot transfers. That default does not apply
+    /// to an application that sets
+    /// [`snapshot_entries`](littleraft::config::Config::snapshot_entries).
+    pub fn production_retention(mut self) -> Self {
+        self.settings.has_frequent_snapshots = false;
         self
     }
 
@@ -79,8 +108,9 @@ impl<M: RawStateMachine> Test<M> {
     ///
     /// # Panics
     ///
-    /// Panics as soon as `test` or a [task](App::task) panics, or at the time limit. The message
-    /// contains the seed and the last faults.
+    /// Panics as soon as `test` or a [task](App::task) panics or the replicas
+    /// [diverge](App::compare), or at the time limit. The message contains the seed and the last
+    /// faults.
     ///
     /// Also panics unless tokio's clock is paused, as in `#[tokio::test(start_paused = true)]`.
     pub async fn run(self, mut test: impl AsyncFnMut(TestCluster<M>)) {
@@ -91,7 +121,7 @@ impl<M: RawStateMachine> Test<M> {
         let seeds = selected_seed().map_or(self.seeds.clone(), |seed| seed..=seed);
         let mut start = Instant::now();
         for seed in seeds {
-            let run = Run::new(seed, self.replicas);
+            let run = Run::new(seed, self.settings.clone());
             let outcome = AssertUnwindSafe(self.supervise(&run, &mut test)).catch_unwind();
             if let Err(panic) = outcome.await {
                 panic!("{}", run.report(&*panic));
@@ -117,7 +147,7 @@ impl<M: RawStateMachine> Test<M> {
         // The driver comes last, so that it sees the effects of the other futures.
         tokio::select! {
             biased;
-            () = body => {}
+            () = body => run.hosts.shared.raise_failure(),
             () = sleep(self.time_limit) => panic!(
                 "the test has not finished after {:?} of virtual time; check whether it waits for \
                  a host that is paused or down, or for a real socket, file or thread; if it needs \
@@ -130,18 +160,33 @@ impl<M: RawStateMachine> Test<M> {
     }
 
     async fn bootstrap(&self, cluster: &TestCluster<M>) {
-        for id in 1..=self.replicas {
+        let voters = self.settings.voters;
+        self.start_all(cluster, 1..=voters).await;
+        if voters > 0 {
+            cluster.leader().await;
+        }
+        if self.learners > 0 {
+            assert!(voters > 0, "a cluster with learners needs at least one initial member");
+            let learners = voters + 1..=voters + self.learners;
+            let add = |change: MemberChange, id| change.add_learner(id, cluster.address(id));
+            let change = learners.clone().fold(MemberChange::new(), add);
+            if let Err(error) = cluster.replica(1).change_members(change).await {
+                panic!("the learners cannot be added: {error}");
+            }
+            self.start_all(cluster, learners).await;
+        }
+    }
+
+    async fn start_all(&self, cluster: &TestCluster<M>, ids: RangeInclusive<u64>) {
+        for id in ids.clone() {
             if let Err(error) = cluster.start(id, &self.app) {
                 panic!("replica {id} refuses to start: {error}");
             }
         }
-        for id in 1..=self.replicas {
+        for id in ids {
             if let Err(error) = cluster.replica(id).started().await {
                 panic!("replica {id} cannot enter the cluster: {error}");
             }
-        }
-        if self.replicas > 0 {
-            cluster.leader().await;
         }
     }
 }
@@ -154,8 +199,8 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, replicas: u64) -> Self {
-        Self { seed, hosts: Hosts::new(seed, replicas), _guard: VirtualTimeGuard::enter() }
+    fn new(seed: u64, settings: Settings) -> Self {
+        Self { seed, hosts: Hosts::new(seed, settings), _guard: VirtualTimeGuard::enter() }
     }
 
     fn report(&self, panic: &dyn Any) -> String {

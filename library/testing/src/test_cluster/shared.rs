@@ -1,23 +1,22 @@
 //! The state of a run that replicas reach through their transport and their host: the clock, the
 //! messages in flight and the history.
 
+use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::task::{Wake, Waker};
-use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use littleraft::transport::{Cluster, Codec, Inbox, Message};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::internal::network::Network;
+use super::conditions::Conditions;
 use crate::internal::random::{Random, hash};
 
-const MIN_LATENCY_NANOS: u64 = 100_000;
-const MAX_LATENCY_NANOS: u64 = 2_000_000;
 /// The same limit as that of the TCP transport.
 const MAX_MESSAGE_BYTES: usize = (16 << 20) + (64 << 10);
 /// The number of events that the report of a failure shows.
@@ -27,16 +26,18 @@ pub(super) struct Shared {
     pub(super) origin: Instant,
     /// Wakes the future that runs the processes and delivers the messages.
     pub(super) driver: AtomicWaker,
-    /// Notified whenever a replica begins to write its log.
-    pub(super) writes: Notify,
+    /// The last host that began to sync its log.
+    pub(super) syncs: watch::Sender<u64>,
+    /// The last host that began to commit its state machine.
+    pub(super) commits: watch::Sender<u64>,
     state: Mutex<State>,
 }
 
 pub(super) struct State {
     pub(super) random: Random,
-    pub(super) network: Network,
-    /// The additional latency of each host's messages.
-    pub(super) delays: BTreeMap<u64, Duration>,
+    pub(super) conditions: Conditions,
+    /// The panic of a comparison, which the replica would mistake for one of its state machine.
+    pub(super) failure: Option<Box<dyn Any + Send>>,
     /// A hash of all delivered messages and their times.
     pub(super) trace: u64,
     pub(super) history: VecDeque<String>,
@@ -61,11 +62,12 @@ impl Shared {
         Arc::new(Self {
             origin: Instant::now(),
             driver: AtomicWaker::new(),
-            writes: Notify::new(),
+            syncs: watch::Sender::new(0),
+            commits: watch::Sender::new(0),
             state: Mutex::new(State {
                 random: Random::new(seed),
-                network: Network::default(),
-                delays: BTreeMap::new(),
+                conditions: Conditions::default(),
+                failure: None,
                 trace: 0,
                 history: VecDeque::new(),
                 inboxes: BTreeMap::new(),
@@ -98,6 +100,14 @@ impl Shared {
         history.push_back(format!("{seconds:>9.3} s  {event}"));
     }
 
+    /// Panics if a comparison has failed.
+    pub(super) fn raise_failure(&self) {
+        let failure = self.lock().failure.take();
+        if let Some(panic) = failure {
+            resume_unwind(panic);
+        }
+    }
+
     /// Delivers the messages that are due, unless their link has been cut in the meantime.
     pub(super) fn deliver(&self, now: u64) {
         let state = &mut *self.lock();
@@ -106,7 +116,7 @@ impl Shared {
         {
             let InFlight { from, inbox, message } = next.remove();
             if let Some((to, inbox)) = state.inboxes.get(&inbox)
-                && !state.network.cut.contains(&(from, *to))
+                && !state.conditions.network.cut.contains(&(from, *to))
             {
                 state.trace = hash(state.trace ^ now, &message.to_bytes());
                 inbox.deliver(message);
@@ -123,7 +133,7 @@ impl Shared {
         let state = self.lock();
         for (_, crashed) in state.inboxes.values().filter(|(own, _)| *own == host) {
             for (peer, inbox) in state.inboxes.values() {
-                if *peer != host && !state.network.cut.contains(&(host, *peer)) {
+                if *peer != host && !state.conditions.network.cut.contains(&(host, *peer)) {
                     inbox.crashed(crashed.address());
                 }
             }
@@ -174,14 +184,12 @@ impl Cluster for Transport {
             return;
         };
         let link = (self.host, to);
-        if state.network.cut.contains(&link) {
+        if state.conditions.network.cut.contains(&link) {
             return;
         }
-        let delay = state.delays.get(&self.host).max(state.delays.get(&to));
-        let delay = delay.map_or(0, |delay| delay.as_nanos() as u64);
-        let latency = state.random.between(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS);
-        let arrival = self.shared.now() + delay + latency;
-        let key = (state.network.keep_order(link, arrival), state.next_number());
+        let arrival =
+            state.conditions.arrival(self.shared.now(), link, &message, &mut state.random);
+        let key = (arrival, state.next_number());
         state.in_flight.insert(key, InFlight { from: self.host, inbox, message });
         self.shared.driver.wake();
     }

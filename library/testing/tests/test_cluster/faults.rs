@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use littleraft::config::Config;
 use littleraft::error::{ProposeError, Unavailable, UnknownCause};
@@ -10,9 +10,7 @@ use littleraft::membership::MemberChange;
 use littleraft_testing::{App, Test};
 use tokio::time::{Instant, sleep};
 
-use crate::{Counter, counters};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::{Counter, SECOND, counters};
 
 #[tokio::test(start_paused = true)]
 async fn handle_of_a_crashed_host_is_stopped() {
@@ -138,6 +136,26 @@ async fn delay_lengthens_each_round_trip() {
         assert!(latency().await < 20);
         cluster.delay(leader, Duration::from_millis(50));
         assert!((100..120).contains(&latency().await));
+    });
+    test.await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_clock_survives_a_restart_until_it_is_healed() {
+    let test = counters().replicas(1).run(async |cluster| {
+        let time_after_restart = async || {
+            cluster.restart(1).unwrap();
+            cluster.replica(1).propose(1).await.unwrap();
+            cluster.replica(1).status().time
+        };
+        let start = time_after_restart().await;
+        let hours = |time: SystemTime| time.duration_since(start).unwrap().as_secs() / 3_600;
+        cluster.shift_clock(1, 3 * 3_600);
+        cluster.shift_clock(1, -3_600);
+        assert_eq!(hours(time_after_restart().await), 2);
+        cluster.shift_clock(1, 3_600);
+        cluster.heal();
+        assert_eq!(hours(time_after_restart().await), 2);
     });
     test.await;
 }

@@ -2,17 +2,24 @@
 #![allow(missing_docs)]
 
 mod bugs;
+mod deployments;
+mod divergence;
+mod durable;
 mod faults;
 mod misuse;
 mod replay;
+mod slowness;
 mod state_machines;
 
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use littleraft::{Context, StateMachine};
 use littleraft_testing::{App, Test};
 use serde::{Deserialize, Serialize};
+
+const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Counter(u64);

@@ -8,6 +8,7 @@ mod progress;
 pub(crate) mod recorder;
 pub(crate) mod running;
 pub(crate) mod stall;
+pub(crate) mod work;
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,6 +21,7 @@ use self::degradation::Degradation;
 use self::process::{Phase, Process};
 use self::running::Running;
 use self::stall::Stall;
+use self::work::WorkDurations;
 use crate::checks::Durable;
 use crate::clock::Clock;
 use crate::settings::setup::Setup;
@@ -53,6 +55,7 @@ pub(crate) struct Host<M: Simulated> {
     /// Whether messages to it are delayed.
     pub(crate) has_delayed_inbound: bool,
     pub(crate) degradation: Option<Degradation>,
+    pub(crate) work: WorkDurations,
     pub(crate) stall: Stall,
     pub(crate) is_decommissioned: bool,
     /// The arrival time of the last message.

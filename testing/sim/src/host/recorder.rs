@@ -70,7 +70,7 @@ impl Recorder {
             Observation::Appending(writes) => durable.begin_append(writes),
             Observation::Appended(writes, None) => durable.finish_append(writes),
             Observation::Appended(_, Some(WalError::NoSpace { .. })) => self.push(Record::LogFull),
-            Observation::Appended(_, Some(_)) => {}
+            Observation::Appended(_, Some(_)) | Observation::Applied { .. } => {}
             Observation::Opening => self.push(Record::Opening),
             Observation::Started(raft, injector) => {
                 self.push(Record::Started(raft.clone().into(), injector))

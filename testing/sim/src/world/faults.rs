@@ -52,7 +52,7 @@ impl<M: Simulated> World<'_, M> {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         host.process_at(self.now);
         if let Some(mut process) = host.process.take() {
-            process.executor.interrupt(&host.disk, &mut self.random);
+            process.executor.interrupt(&mut self.random);
         }
         host.repair = None;
         if host.running.take().is_some() {
@@ -133,6 +133,7 @@ impl<M: Simulated> World<'_, M> {
             if mem::take(&mut host.is_slow) || host.stall.disk_hangs {
                 host.was_slow_in = Some(host.incarnation);
             }
+            host.work.set([]);
             host.has_delayed_inbound = false;
             host.disk.set_free_space(None);
             host.disk.fail_reads(None);

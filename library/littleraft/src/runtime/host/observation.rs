@@ -1,6 +1,8 @@
 //! What a simulator needs for its checks and faults, but cannot get through the public API.
 
-use littleraft_core::{Identity, Input, Outputs, Raft, Restored, Write};
+use std::any::Any;
+
+use littleraft_core::{Identity, Input, Outputs, Raft, Restored, SnapshotMeta, Write};
 use littleraft_wal::{Error as WalError, Maintainer};
 
 use crate::error::{StartError, StopReason};
@@ -26,6 +28,15 @@ pub enum Observation<'a> {
     Appended(&'a [&'a Write], Option<&'a WalError>),
     /// The applier has taken its queued work, which it begins when it is next polled.
     Applying,
+    /// An entry was applied, or the state was committed.
+    Applied {
+        /// The position of the last applied entry.
+        at: &'a SnapshotMeta,
+        /// The state machine, if it can be read and is at that position.
+        machine: Option<&'a dyn Any>,
+        /// The response, if a command was applied.
+        response: Option<&'a dyn Any>,
+    },
     /// The member has stopped, and waits for its workers.
     Stopping(&'a StopReason),
     /// The replica begins a repair when it is next polled.

@@ -1,0 +1,75 @@
+//! The conditions under which hosts run: the speed of their work and of their links.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use littleraft::internal::Work;
+use littleraft::transport::Message;
+
+use crate::internal::network::{NarrowLink, Network};
+use crate::internal::random::Random;
+
+const MIN_LATENCY_NANOS: u64 = 100_000;
+const MAX_LATENCY_NANOS: u64 = 2_000_000;
+/// The time for which a transfer can delay a heartbeat on a link with limited bandwidth.
+pub(super) const QUEUE_NANOS: u64 = 20_000_000;
+/// The usual limit for the duration of a sync or a commit. Because they take time, a crash can
+/// interrupt them.
+const WRITE_MAX_MILLIS: u64 = 3;
+
+/// The faults that slow hosts or links down, or separate them.
+#[derive(Default)]
+pub(super) struct Conditions {
+    pub(super) network: Network,
+    /// The additional latency of each link, by sender and recipient.
+    pub(super) link_delays: BTreeMap<(u64, u64), Duration>,
+    /// The same for all links of a host.
+    pub(super) host_delays: BTreeMap<u64, Duration>,
+    pub(super) narrow_links: BTreeMap<(u64, u64), NarrowLink>,
+    /// The additional duration of each host's work.
+    pub(super) slowdowns: BTreeMap<(u64, Work), Duration>,
+}
+
+impl Conditions {
+    /// Returns the arrival time of a message that is sent `now`, in nanoseconds.
+    pub(super) fn arrival(
+        &mut self,
+        now: u64,
+        link @ (from, to): (u64, u64),
+        message: &Message,
+        random: &mut Random,
+    ) -> u64 {
+        let of_hosts = self.host_delays.get(&from).max(self.host_delays.get(&to));
+        let delay: Duration = of_hosts.into_iter().chain(self.link_delays.get(&link)).sum();
+        let delay = delay.as_nanos() as u64;
+        if let Some(narrow) = self.narrow_links.get_mut(&link) {
+            return narrow.transmit(now, message) + delay + MAX_LATENCY_NANOS;
+        }
+        let latency = random.between(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS);
+        self.network.keep_order(link, now + delay + latency)
+    }
+
+    /// Returns the duration of a host's work, which takes `usual` without a fault.
+    pub(super) fn duration(
+        &self,
+        host: u64,
+        work: Work,
+        usual: Option<Duration>,
+        random: &mut Random,
+    ) -> Duration {
+        let usual = usual.unwrap_or_else(|| match work {
+            Work::Sync | Work::Commit => Duration::from_millis(random.between(1, WRITE_MAX_MILLIS)),
+            _ => Duration::ZERO,
+        });
+        usual + self.slowdowns.get(&(host, work)).copied().unwrap_or_default()
+    }
+
+    /// Ends all faults.
+    pub(super) fn clear(&mut self) {
+        self.network.cut.clear();
+        self.link_delays.clear();
+        self.host_delays.clear();
+        self.narrow_links.clear();
+        self.slowdowns.clear();
+    }
+}

@@ -1,0 +1,126 @@
+//! Compares the replicas at equal indexes while they run, so that a divergence is found even if a
+//! later command or a snapshot overwrites it.
+
+use std::any::{Any, TypeId};
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+use std::sync::Arc;
+
+use littleraft::raw::RawStateMachine;
+use littleraft_core::SnapshotMeta;
+use parking_lot::Mutex;
+
+use crate::internal::random::mix;
+
+/// The number of values that are kept for lagging replicas, which limits the memory of a long run.
+const VALUES_MAX: usize = 10_000;
+/// The length of the part of a response that a failure shows.
+const SHOWN_BYTES: usize = 64;
+
+/// Compares a part of the state machine.
+pub(super) type Projection<M> = Arc<dyn Fn(&M, &Comparison<'_>) + Send + Sync>;
+
+/// The first value that any replica had at each index, and the host of that replica.
+#[derive(Default)]
+pub(super) struct Values(Mutex<BTreeMap<Key, (u64, Box<dyn Any + Send>)>>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    index: u64,
+    cluster: u64,
+    subject: &'static str,
+    /// The types of the state machine and of the value, either of which an upgrade may change.
+    types: [TypeId; 2],
+}
+
+/// One replica at one index.
+pub(super) struct Comparison<'a> {
+    values: &'a Values,
+    host: u64,
+    at: &'a SnapshotMeta,
+    machine_type: TypeId,
+}
+
+/// Returns the function that compares a host's state machine, its response, or both.
+pub(super) fn comparer<M: RawStateMachine>(
+    values: Arc<Values>,
+    host: u64,
+    projection: Option<Projection<M>>,
+) -> Comparer {
+    Box::new(move |at, machine, response| {
+        let comparison = Comparison { values: &values, host, at, machine_type: TypeId::of::<M>() };
+        if let Some(response) = response.and_then(<dyn Any>::downcast_ref)
+            && let Some(encoding) = M::RESPONSE_ENCODING
+            && let Ok(bytes) = (encoding.encode)(response)
+        {
+            comparison.assert_equal("encoded responses", Response::new(&bytes));
+        }
+        if let Some(machine) = machine.and_then(<dyn Any>::downcast_ref::<M>) {
+            if let Some(projection) = &projection {
+                projection(machine, &comparison);
+            }
+            if let Some(digest) = machine.digest() {
+                comparison.assert_equal("digests", digest);
+            }
+        }
+    })
+}
+
+/// Receives the fields of an `Observation::Applied`, and panics if the replica has diverged.
+pub(super) type Comparer =
+    Box<dyn Fn(&SnapshotMeta, Option<&dyn Any>, Option<&dyn Any>) + Send + Sync>;
+
+impl Comparison<'_> {
+    /// Panics if a replica, including this one before a restart, had another value at this index.
+    pub(super) fn assert_equal<T>(&self, subject: &'static str, value: T)
+    where
+        T: PartialEq + Debug + Send + 'static,
+    {
+        let index = self.at.position.index;
+        let types = [self.machine_type, TypeId::of::<T>()];
+        let key = Key { index, cluster: self.at.membership.cluster, subject, types };
+        let mut values = self.values.0.lock();
+        let Some((first_host, first)) = values.get(&key) else {
+            values.insert(key, (self.host, Box::new(value)));
+            if values.len() > VALUES_MAX {
+                values.pop_first();
+            }
+            return;
+        };
+        let first: &T = first.downcast_ref().expect("key should determine the type");
+        let host = self.host;
+        let again = if host == *first_host { ", after a restart" } else { "" };
+        assert!(
+            *first == value,
+            "the replicas disagree at index {index}, where their {subject} differ, so `apply` is \
+             not deterministic, or a snapshot or a restart does not restore the whole state\n  \
+             replica {first_host}: {first:?}\n  replica {host}{again}: {value:?}"
+        );
+    }
+}
+
+/// An encoded response. The order of its bytes is ignored, because correct replicas encode a
+/// `HashMap` in different orders.
+struct Response {
+    hash: u64,
+    start: Vec<u8>,
+}
+
+impl Response {
+    fn new(bytes: &[u8]) -> Self {
+        let hash = bytes.iter().map(|byte| mix(u64::from(*byte) + 1)).fold(0, u64::wrapping_add);
+        Self { hash, start: bytes[..bytes.len().min(SHOWN_BYTES)].to_vec() }
+    }
+}
+
+impl PartialEq for Response {
+    fn eq(&self, other: &Self) -> bool {
+        self.hash == other.hash
+    }
+}
+
+impl Debug for Response {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} ({:02x?})", String::from_utf8_lossy(&self.start), self.start)
+    }
+}
