@@ -80,6 +80,7 @@ fn dispatch(world: &mut World<'_, impl Simulated>, event: SimEvent) {
         SimEvent::RequestUntil { id, until } => request_until(world, id, until),
         SimEvent::RequestTo(id) => world.send_request_to(id),
         SimEvent::EndFaults(id) => world.end_faults(id),
+        SimEvent::Reconnect(id) => world.network.reconnect(id),
         SimEvent::Operate => operate(world),
         SimEvent::Supervise => supervise(world),
         SimEvent::EndOfPause(id) => world.end_of_pause(id),

@@ -51,6 +51,8 @@ pub(crate) enum SimEvent {
     EndOfPartition { leader: u64, committed: u64 },
     /// All faults of a host end.
     EndFaults(u64),
+    /// Restores the links of a host, whose other faults continue.
+    Reconnect(u64),
 }
 
 /// Events in the order of their times, and then of their scheduling.

@@ -53,10 +53,12 @@ pub(crate) enum Fault {
     SlowLinks,
     /// The leader or all members have slow links, disks or processors, at the end of the run.
     Degraded,
+    /// A member is replaced, or a client floods the cluster, while all workers are slow.
+    Overload,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 33] = [
+    pub(crate) const ALL: [Self; 34] = [
         Self::Loss,
         Self::Kill,
         Self::PowerCut,
@@ -90,6 +92,7 @@ impl Fault {
         Self::Join,
         Self::SlowLinks,
         Self::Degraded,
+        Self::Overload,
     ];
 
     /// Returns the name on the command line, for example `power-cut`.
@@ -114,6 +117,7 @@ impl Fault {
                 | Self::WipedMajority
                 | Self::SlowLinks
                 | Self::Degraded
+                | Self::Overload
                 | Self::InitialState
         )
     }
@@ -157,6 +161,7 @@ impl Fault {
             Self::Join => "fault: new replica joins",
             Self::SlowLinks => "fault: slow links",
             Self::Degraded => "fault: degraded members",
+            Self::Overload => "fault: overload",
             Self::LateRead => "fault: entries overwritten during a log read",
             Self::WipedMajority => "fault: wiped majority",
         }
@@ -173,9 +178,9 @@ impl Fault {
 pub struct Faults(pub(crate) Vec<Fault>);
 
 impl Faults {
-    /// Returns all faults.
+    /// Returns all faults except `overload`, which the library does not survive yet.
     pub fn all() -> Self {
-        Self(Fault::ALL.into())
+        Self(Fault::ALL.into_iter().filter(|fault| *fault != Fault::Overload).collect())
     }
 
     /// Picks a random subset of the faults for one run.
@@ -243,11 +248,13 @@ impl FromStr for Faults {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut faults = Vec::new();
         for name in text.split(',').filter(|name| *name != "none") {
-            let before = faults.len();
-            let is_named = |fault: &Fault| name == "all" || fault.flag() == name;
-            faults.extend(Fault::ALL.into_iter().filter(is_named));
-            if faults.len() == before {
-                return Err(format!("unknown fault {name}; available faults: {}", Self::all()));
+            match Fault::ALL.into_iter().find(|fault| fault.flag() == name) {
+                Some(fault) => faults.push(fault),
+                None if name == "all" => faults.extend(Self::all().0),
+                None => {
+                    let available = Self(Fault::ALL.into());
+                    return Err(format!("unknown fault {name}; available faults: {available}"));
+                }
             }
         }
         Ok(Self(faults))

@@ -95,6 +95,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
         }
         Fault::SlowDisk => {
             world.host(id).is_slow = true;
+            world.hosts[&id].work.randomize(&mut world.random);
             world.end_faults_later(id);
         }
         Fault::HungDisk => {
@@ -149,6 +150,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
         | Fault::OlderCopy
         | Fault::WipedMajority
         | Fault::Degraded
+        | Fault::Overload
         | Fault::Loss => {}
     }
 }

@@ -15,6 +15,7 @@ mod last_copy;
 mod late_read;
 mod leader_tasks;
 mod leftover_process;
+mod overload;
 mod promotion;
 mod restored_member;
 mod service;
@@ -47,6 +48,7 @@ pub(crate) fn run(
     world.check()?;
     // Each of these scenarios leaves the cluster unfit for another one.
     match world.random.below(10) {
+        _ if world.faults.allows(Fault::Overload) => overload::run(world),
         0 => join_during_fault::run(world),
         1 => voter_change::run(world),
         2 | 3 => slow_network::run(world),

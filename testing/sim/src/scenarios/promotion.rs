@@ -52,7 +52,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
 
 /// Restarts all members, because the low limits of most runs would not let a distant follower
 /// keep up with the writes.
-fn restart_with_high_limits(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+pub(super) fn restart_with_high_limits(
+    world: &mut World<'_, impl Simulated>,
+) -> Result<(), Violation> {
     world.environment = world.environment.with_high_throughput();
     for id in world.members() {
         let setup = &mut world.host(id).setup;
@@ -65,13 +67,13 @@ fn restart_with_high_limits(world: &mut World<'_, impl Simulated>) -> Result<(),
 }
 
 /// Returns whether this is a voter that can lose its volume, and then find its peers again.
-fn is_replaceable(world: &World<'_, impl Simulated>, id: u64) -> bool {
+pub(super) fn is_replaceable(world: &World<'_, impl Simulated>, id: u64) -> bool {
     let has_peers = world.has_current_member_file(id);
     has_vote(world, id) && world.can_tolerate_loss(id) && has_peers
 }
 
 /// Returns whether the promotion of the host's current data directory is complete.
-fn has_vote(world: &World<'_, impl Simulated>, id: u64) -> bool {
+pub(super) fn has_vote(world: &World<'_, impl Simulated>, id: u64) -> bool {
     let members = world.checks.members();
     let own = world.hosts[&id].member_id();
     !members.is_joint() && own.is_some_and(|own| members.votes(own))

@@ -108,6 +108,11 @@ impl Environment {
         }
     }
 
+    /// Returns these parameters with limits that a few hundred commands do not reach.
+    pub(crate) fn with_room_for_bursts(self) -> Self {
+        Self { max_uncommitted_bytes: 64 << 20, max_apply_bytes: 4 << 20, ..self }
+    }
+
     /// Returns the parameters for the fault-free phase, which has only short delays.
     pub(crate) fn calm(self) -> Self {
         Self {

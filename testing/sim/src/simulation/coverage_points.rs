@@ -7,7 +7,7 @@ use crate::corruption::Corruption;
 use crate::coverage::Coverage;
 use crate::disk_faults;
 use crate::disk_faults::faults::DiskFault;
-use crate::fault::Fault;
+use crate::fault::{Fault, Faults};
 
 /// The coverage points other than the faults themselves.
 const COVERAGE_POINTS: &[&str] = &[
@@ -119,7 +119,7 @@ pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: b
         let faults = DiskFault::ALL.into_iter().map(DiskFault::name);
         Coverage::with_points(faults.chain([disk_faults::COVERAGE_POINTS, STARTUP_POINTS].concat()))
     } else {
-        let faults = Fault::ALL.into_iter().map(Fault::name);
+        let faults = Faults::all().0.into_iter().map(Fault::name);
         let corruptions = Corruption::ALL.into_iter().map(Corruption::name);
         Coverage::with_points(
             faults
