@@ -67,7 +67,7 @@ async fn cluster_time_follows_a_wrong_clock_gradually() {
         cluster.shift_clock(leader, 3_600);
         sleep(Duration::from_secs(100)).await;
         let elapsed = cluster.replica(leader).status().time.duration_since(before).unwrap();
-        assert!((101..=200).contains(&elapsed.as_secs()), "{elapsed:?}");
+        assert_eq!(elapsed.as_secs_f64().round(), 110.0);
     })
     .await;
 }

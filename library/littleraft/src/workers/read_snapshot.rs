@@ -15,8 +15,8 @@ use littleraft_core::message::{Content, InstallSnapshot};
 use littleraft_core::{LogId, SnapshotMeta};
 
 use crate::runtime::channel::{Sender, channel};
+use crate::runtime::host::TaskKind;
 use crate::runtime::host::threads::block_on;
-use crate::runtime::host::{TaskKind, Work};
 use crate::state_machine::raw::Snapshot;
 use crate::state_machine::replicated::snapshot_format::TRAILER_BYTES;
 use crate::storage::snapshot_files::SnapshotFiles;
@@ -84,13 +84,13 @@ impl OutgoingSnapshot {
         mut write: impl FnMut(&mut ChunkWriter) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let (passes, mut requests) = channel();
-        let host = workers.host.clone();
+        let own_workers = workers.clone();
         workers.spawn(TaskKind::ReadSnapshot, async move || {
             while requests.ready().await
                 && let Some((skip, chunks)) = { requests.take_all().pop() }
             {
                 if let Content::Streamed(_) = content {
-                    host.take_time_for(Work::WriteSnapshot).await;
+                    own_workers.take_time_for_snapshot().await;
                 }
                 let mut out = ChunkWriter { skip, chunk: Vec::new(), chunk_bytes, chunks };
                 let written = write(&mut out);

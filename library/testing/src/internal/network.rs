@@ -25,6 +25,11 @@ impl Network {
         self.cut.retain(|(from, to)| *from != id && *to != id);
     }
 
+    /// Lets new messages overtake those in flight.
+    pub fn forget_order(&mut self) {
+        self.arrivals.clear();
+    }
+
     /// Postpones an arrival time as far as necessary to preserve the order of a link's messages.
     pub fn keep_order(&mut self, link: (u64, u64), arrival: u64) -> u64 {
         let last = self.arrivals.entry(link).or_default();

@@ -68,12 +68,14 @@ impl<M: RawStateMachine> App<M> {
     /// Compares a part of the state throughout the run, such as `Clone::clone`. The test fails as
     /// soon as two replicas have different values at the same log index, and names that index.
     ///
-    /// Responses and [digests](littleraft::StateMachine::digest) are always compared in this way.
-    /// The order within a response is ignored, because that of a `HashMap` is arbitrary.
+    /// [Digests](littleraft::StateMachine::digest) are always compared in this way, and so are the
+    /// responses of a state machine that has a
+    /// [`RESPONSE_ENCODING`](RawStateMachine::RESPONSE_ENCODING). The order of the bytes in a
+    /// response is ignored, because that of a `HashMap` is arbitrary.
     ///
     /// `value` runs after each entry, or after each commit of a durable state machine, and after a
-    /// snapshot is restored. It must therefore be fast. Replicas with different types of state
-    /// machine are not compared.
+    /// snapshot is restored. It must therefore be fast. The latest 100,000 values are kept for
+    /// lagging replicas. Replicas with different types of state machine are not compared.
     pub fn compare<T: PartialEq + Debug + Send + 'static>(
         mut self,
         value: impl Fn(&M) -> T + Send + Sync + 'static,

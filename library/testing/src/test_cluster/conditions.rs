@@ -16,6 +16,8 @@ pub(super) const QUEUE_NANOS: u64 = 20_000_000;
 /// The usual limit for the duration of a sync or a commit. Because they take time, a crash can
 /// interrupt them.
 const WRITE_MAX_MILLIS: u64 = 3;
+/// The limit for all durations, which keeps their sums from overflowing.
+const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The faults that slow hosts or links down, or separate them.
 #[derive(Default)]
@@ -40,8 +42,8 @@ impl Conditions {
         random: &mut Random,
     ) -> u64 {
         let of_hosts = self.host_delays.get(&from).max(self.host_delays.get(&to));
-        let delay: Duration = of_hosts.into_iter().chain(self.link_delays.get(&link)).sum();
-        let delay = delay.as_nanos() as u64;
+        let delays = of_hosts.into_iter().chain(self.link_delays.get(&link));
+        let delay: u64 = delays.map(|delay| FOREVER.min(*delay).as_nanos() as u64).sum();
         if let Some(narrow) = self.narrow_links.get_mut(&link) {
             return narrow.transmit(now, message) + delay + MAX_LATENCY_NANOS;
         }
@@ -61,12 +63,16 @@ impl Conditions {
             Work::Sync | Work::Commit => Duration::from_millis(random.between(1, WRITE_MAX_MILLIS)),
             _ => Duration::ZERO,
         });
-        usual + self.slowdowns.get(&(host, work)).copied().unwrap_or_default()
+        let extra = self.slowdowns.get(&(host, work)).copied().unwrap_or_default();
+        usual.min(FOREVER) + extra.min(FOREVER)
     }
 
     /// Ends all faults.
     pub(super) fn clear(&mut self) {
         self.network.cut.clear();
+        if !(self.link_delays.is_empty() && self.host_delays.is_empty()) {
+            self.network.forget_order();
+        }
         self.link_delays.clear();
         self.host_delays.clear();
         self.narrow_links.clear();

@@ -4,6 +4,7 @@
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use littleraft::raw::RawStateMachine;
@@ -13,9 +14,11 @@ use parking_lot::Mutex;
 use crate::internal::random::mix;
 
 /// The number of values that are kept for lagging replicas, which limits the memory of a long run.
-const VALUES_MAX: usize = 10_000;
+const VALUES_MAX: usize = 100_000;
 /// The length of the part of a response that a failure shows.
 const SHOWN_BYTES: usize = 64;
+/// The number of characters that a failure shows on each side of the first difference.
+const CONTEXT_CHARS: usize = 200;
 
 /// Compares a part of the state machine.
 pub(super) type Projection<M> = Arc<dyn Fn(&M, &Comparison<'_>) + Send + Sync>;
@@ -88,15 +91,30 @@ impl Comparison<'_> {
             return;
         };
         let first: &T = first.downcast_ref().expect("key should determine the type");
-        let host = self.host;
-        let again = if host == *first_host { ", after a restart" } else { "" };
-        assert!(
-            *first == value,
-            "the replicas disagree at index {index}, where their {subject} differ, so `apply` is \
-             not deterministic, or a snapshot or a restart does not restore the whole state\n  \
-             replica {first_host}: {first:?}\n  replica {host}{again}: {value:?}"
-        );
+        if *first != value {
+            let host = self.host;
+            let again = if host == *first_host { ", after a restart" } else { "" };
+            let [first, value] = excerpts([first, &value].map(|value| format!("{value:?}")));
+            // Unlike `panic!`, this prints nothing, because the run reports the text with its seed.
+            resume_unwind(Box::new(format!(
+                "the replicas disagree at index {index}, where their {subject} differ, so `apply` \
+                 is not deterministic, or a snapshot or a restart does not restore the whole \
+                 state\n  replica {first_host}: {first}\n  replica {host}{again}: {value}"
+            )));
+        }
     }
+}
+
+/// Shortens two texts to the surroundings of their first difference.
+fn excerpts(texts: [String; 2]) -> [String; 2] {
+    let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
+    let start = common.saturating_sub(CONTEXT_CHARS);
+    texts.map(|text| {
+        let mut rest = text.chars().skip(start);
+        let excerpt: String = rest.by_ref().take(2 * CONTEXT_CHARS).collect();
+        let ellipsis = |is_cut| if is_cut { "..." } else { "" };
+        format!("{}{excerpt}{}", ellipsis(start > 0), ellipsis(rest.next().is_some()))
+    })
 }
 
 /// An encoded response. The order of its bytes is ignored, because correct replicas encode a
@@ -121,6 +139,6 @@ impl PartialEq for Response {
 
 impl Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} ({:02x?})", String::from_utf8_lossy(&self.start), self.start)
+        write!(f, "b\"{}\"", self.start.escape_ascii())
     }
 }

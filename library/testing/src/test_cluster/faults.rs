@@ -36,9 +36,9 @@ impl<M: RawStateMachine> TestCluster<M> {
     ///
     /// Every few seconds, one or two faults begin, often on the leader and during a write. They are
     /// those of this type's methods, and a power failure of all hosts. After at most 12 seconds,
-    /// the cluster is [healed](Self::heal) and the affected hosts restart. A clock jumps by at most
-    /// ten seconds. A disk is only wiped while three or more voters are intact, so no acknowledged
-    /// write may be lost.
+    /// the cluster is [healed](Self::heal) and the affected hosts restart. Each jump of a clock is
+    /// at most ten seconds. A disk is only wiped while three or more voters are intact, so no
+    /// acknowledged write may be lost.
     ///
     /// A replica that refuses to restart fails the test.
     pub fn inject_faults(&self) {

@@ -212,6 +212,13 @@ impl Hosts {
         disk.cut_power(&mut self.shared.lock().random);
     }
 
+    /// Ends the work in progress on a host, unless one of its own tasks is the caller.
+    pub(super) fn finish_work(&self, id: u64) {
+        let host = self.get(id);
+        let processes = host.processes.iter().filter_map(|process| process.try_borrow().ok());
+        processes.for_each(|process| process.finish_work());
+    }
+
     /// Replaces the disk of a crashed host with an empty one.
     pub(super) fn wipe(&self, id: u64) {
         self.get(id).hardware.disk = SimDisk::default();

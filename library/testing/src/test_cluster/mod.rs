@@ -281,7 +281,8 @@ impl<M: RawStateMachine> TestCluster<M> {
     }
 
     /// Makes a kind of work take `extra` longer than [usual](Test::duration) on a host, also after
-    /// a restart. Work that has already begun is not affected.
+    /// a restart. Work that has already begun is not affected. With `Duration::MAX`, the work hangs
+    /// until the cluster is [healed](Self::heal).
     pub fn slow_down(&self, id: u64, work: Work, extra: Duration) {
         self.hosts.assert_exists(id);
         self.hosts.shared.lock().conditions.slowdowns.insert((id, work), extra);
@@ -314,6 +315,8 @@ impl<M: RawStateMachine> TestCluster<M> {
             host.hardware.disk.set_free_space(None);
             host.hardware.clock_error.store(0, Ordering::Relaxed);
         }
+        let slowdowns = self.hosts.shared.lock().conditions.slowdowns.clone();
+        slowdowns.keys().for_each(|(id, _)| self.hosts.finish_work(*id));
         self.hosts.shared.lock().conditions.clear();
         self.record("the cluster is healed".into());
         self.hosts.shared.driver.wake();

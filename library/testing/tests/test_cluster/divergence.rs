@@ -60,7 +60,7 @@ async fn assert_diverges(app: App<Register>, subject: &str) {
         let leader = cluster.replica(cluster.leader().await);
         leader.propose(0).await.unwrap();
         unlucky_index.set(leader.status().last_index + UNLUCKY);
-        (1..=UNLUCKY + 1).for_each(|value| drop(leader.propose(value)));
+        (1..=6_000).for_each(|value| drop(leader.propose(value)));
         leader.propose(0).await.unwrap();
         cluster.assert_agreement(|register| register.value).await;
     });
@@ -72,6 +72,17 @@ async fn assert_diverges(app: App<Register>, subject: &str) {
 #[tokio::test(start_paused = true)]
 async fn overwritten_state_is_compared() {
     assert_diverges(app(Symptom::State).compare(|register| register.value), "states").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_state_is_shown_around_its_first_difference() {
+    let padded = |register: &Register| (vec![0; 1_000], register.value, vec![0; 1_000]);
+    let test = Test::new(app(Symptom::State).compare(padded)).run(async |cluster| {
+        cluster.replica(2).propose(UNLUCKY).await.unwrap();
+        cluster.assert_agreement(|_| ()).await;
+    });
+    let message = assert_fails(test, "0], 14, [0").await;
+    assert!(message.contains("0], 13, [0") && message.len() < 2_000, "{message}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,6 +50,8 @@ impl RawStateMachine for Store {
     const COMMAND_ENCODING: Encoding<u64> = Encoding::MESSAGE_PACK;
 
     fn apply(&mut self, add: u64, _: &Context) -> io::Result<()> {
+        // This short job must not make the commit seem short too.
+        self.disk.sync_dir("/store".as_ref())?;
         self.total += add;
         Ok(())
     }
@@ -114,7 +116,7 @@ async fn random_faults_find_a_commit_that_is_not_atomic() {
 #[tokio::test(start_paused = true)]
 async fn crash_interrupts_the_end_of_a_long_commit() {
     let test = stores(false).replicas(1).duration(Work::Commit, SECOND).run(async |cluster| {
-        for _ in 0..100 {
+        for _ in 0..200 {
             let total = cluster.replica(1).read(|store| store.total).await.unwrap();
             drop(cluster.replica(1).propose(1));
             sleep(SECOND / 2).await;

@@ -70,6 +70,31 @@ async fn writing_a_snapshot_does_not_delay_commands() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stop_cancels_a_slow_snapshot() {
+    let test = counters().duration(Work::WriteSnapshot, 60 * SECOND).run(async |cluster| {
+        let replica = cluster.replica(1);
+        replica.propose(1).await.unwrap();
+        drop(replica.take_snapshot());
+        sleep(SECOND).await;
+        assert!(millis(replica.stop()).await < 1_000);
+    });
+    test.await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn healing_ends_endless_work_and_delays() {
+    let test = counters().run(async |cluster| {
+        let (leader, follower) = leader_and_follower(&cluster).await;
+        cluster.slow_down(follower, Work::Sync, Duration::MAX);
+        cluster.replica(leader).propose(1).await.unwrap();
+        cluster.delay_link(leader, follower, Duration::MAX);
+        sleep(SECOND).await;
+        assert_eq!(cluster.assert_agreement(|counter| counter.0).await, 1);
+    });
+    test.await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn staging_delays_a_replacement() {
     let test = counters().run(async |cluster| {
         for _ in 0..100 {
