@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use littleraft_core::Message;
-use littleraft_testing::internal::network::NarrowLink;
+use littleraft_testing::internal::network::BandwidthLimit;
 use littleraft_testing::internal::random::Random;
 
 use crate::clock::{MILLI, SECOND};
@@ -26,7 +26,7 @@ pub(crate) struct Links {
 
 struct Link {
     latency: u64,
-    narrow: NarrowLink,
+    bandwidth: BandwidthLimit,
 }
 
 /// The size of the largest message that passes a blackhole.
@@ -56,9 +56,9 @@ impl Links {
         let link = self.links.entry((from, to)).or_insert_with(|| {
             let latency = self.limits.latency / random.pick(&[1, 1, 1, 10]);
             let bytes_per_second = self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]);
-            Link { latency, narrow: NarrowLink::new(bytes_per_second, self.limits.queue) }
+            Link { latency, bandwidth: BandwidthLimit::new(bytes_per_second, self.limits.queue) }
         });
-        Some(link.narrow.transmit(now, message) + link.latency - now)
+        Some(link.bandwidth.transmit(now, message) + link.latency - now)
     }
 }
 

@@ -70,10 +70,10 @@ where
     let mut history = Vec::new();
     for (number, command) in commands.into_iter().enumerate() {
         let step = Step::new::<M>(number, &command)?;
-        let mut snapshot = snapshot(&one, SNAPSHOT)?;
+        let mut view = snapshot(&one, SNAPSHOT)?;
         let response = step.apply(&mut one, COMMANDS)?;
         // Write the snapshot only after the state has changed, as a real replica would.
-        let mut restored = restore(factory(), &mut snapshot, SNAPSHOT)?;
+        let mut restored = restore(factory(), &mut view, SNAPSHOT)?;
         step.compare_states(SNAPSHOT, &other, &restored)?;
         for (machine, requirement) in [(&mut other, DETERMINISTIC), (&mut restored, SNAPSHOT)] {
             let other_response = step.apply(machine, COMMANDS)?;
@@ -85,7 +85,7 @@ where
             let decoded = decoded.map_err(|error| step.violation(RESPONSES, error))?;
             step.compare(RESPONSES, "responses", &response, &decoded)?;
         }
-        let state = write(&mut self::snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;
+        let state = write(&mut snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;
         history.push((step, response, state));
     }
     let restored = restore(factory(), &mut snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;

@@ -38,11 +38,11 @@ impl Network {
     }
 }
 
-/// A link with limited bandwidth. Times are in nanoseconds.
+/// The limited bandwidth of a link. Times are in nanoseconds.
 ///
 /// Each message class behaves like a TCP connection. It delivers its messages in order, and keeps
 /// the link's queue full while it has a backlog, which delays the other classes.
-pub struct NarrowLink {
+pub struct BandwidthLimit {
     bytes_per_second: u64,
     /// The time that a full queue takes to drain.
     queue: u64,
@@ -52,7 +52,7 @@ pub struct NarrowLink {
     classes: BTreeMap<MessageClass, u64>,
 }
 
-impl NarrowLink {
+impl BandwidthLimit {
     /// Creates an idle link.
     pub fn new(bytes_per_second: u64, queue: u64) -> Self {
         Self { bytes_per_second, queue, free_at: 0, classes: BTreeMap::new() }

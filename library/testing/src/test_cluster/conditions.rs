@@ -6,7 +6,7 @@ use std::time::Duration;
 use littleraft::internal::Work;
 use littleraft::transport::Message;
 
-use crate::internal::network::{NarrowLink, Network};
+use crate::internal::network::{BandwidthLimit, Network};
 use crate::internal::random::Random;
 
 const MIN_LATENCY_NANOS: u64 = 100_000;
@@ -27,7 +27,7 @@ pub(super) struct Conditions {
     pub(super) link_delays: BTreeMap<(u64, u64), Duration>,
     /// The same for all links of a host.
     pub(super) host_delays: BTreeMap<u64, Duration>,
-    pub(super) narrow_links: BTreeMap<(u64, u64), NarrowLink>,
+    pub(super) bandwidth_limits: BTreeMap<(u64, u64), BandwidthLimit>,
     /// The additional duration of each host's work.
     pub(super) slowdowns: BTreeMap<(u64, Work), Duration>,
 }
@@ -44,8 +44,8 @@ impl Conditions {
         let of_hosts = self.host_delays.get(&from).max(self.host_delays.get(&to));
         let delays = of_hosts.into_iter().chain(self.link_delays.get(&link));
         let delay: u64 = delays.map(|delay| FOREVER.min(*delay).as_nanos() as u64).sum();
-        if let Some(narrow) = self.narrow_links.get_mut(&link) {
-            return narrow.transmit(now, message) + delay + MAX_LATENCY_NANOS;
+        if let Some(bandwidth) = self.bandwidth_limits.get_mut(&link) {
+            return bandwidth.transmit(now, message) + delay + MAX_LATENCY_NANOS;
         }
         let latency = random.between(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS);
         self.network.keep_order(link, now + delay + latency)
@@ -70,12 +70,10 @@ impl Conditions {
     /// Ends all faults.
     pub(super) fn clear(&mut self) {
         self.network.cut.clear();
-        if !(self.link_delays.is_empty() && self.host_delays.is_empty()) {
-            self.network.forget_order();
-        }
+        self.network.forget_order();
         self.link_delays.clear();
         self.host_delays.clear();
-        self.narrow_links.clear();
+        self.bandwidth_limits.clear();
         self.slowdowns.clear();
     }
 }

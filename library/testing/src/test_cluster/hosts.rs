@@ -128,7 +128,8 @@ impl Hosts {
         let disk = self.get(id).hardware.disk.clone();
         let builder = self.builder(id).disk(disk.clone());
         let comparer = app.comparer(self.values.clone(), id);
-        let replica = app.start(self.attach(id, builder, Some(comparer)), Arc::new(disk))?;
+        let builder = self.attach(id, builder, Some(comparer), self.settings.has_frequent_snapshots);
+let replica = app.start(builder, Arc::new(disk))?;
         assert!(
             self.shared.is_listening(id) || replica.status().stopped.is_some(),
             "replica {id} does not use the simulated network; start it with the builder that \
@@ -157,16 +158,15 @@ impl Hosts {
         }
     }
 
-    /// Makes a builder start its replica in a new process on this host. Only the replica of an
-    /// [`App`] has a `comparer`.
+    /// Makes a builder start its replica in a new process on this host.
     pub(super) fn attach<M: RawStateMachine>(
         self: &Rc<Self>,
         id: u64,
         builder: Builder<M>,
         comparer: Option<Comparer>,
+        has_frequent_snapshots: bool,
     ) -> Builder<M> {
         self.add(id);
-        let has_frequent_snapshots = comparer.is_some() && self.settings.has_frequent_snapshots;
         let hardware = self.get(id).hardware.clone();
         let durations = self.settings.durations.clone();
         let (process, host) = Process::new(&self.shared, id, hardware, durations, comparer);

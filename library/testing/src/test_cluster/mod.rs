@@ -31,7 +31,7 @@ pub use self::app::App;
 use self::conditions::QUEUE_NANOS;
 use self::hosts::Hosts;
 pub use self::run::Test;
-use crate::internal::network::NarrowLink;
+use crate::internal::network::BandwidthLimit;
 
 /// The resolution of tokio's clock.
 const TICK: Duration = Duration::from_millis(1);
@@ -275,8 +275,8 @@ impl<M: RawStateMachine> TestCluster<M> {
     pub fn limit_bandwidth(&self, from: u64, to: u64, bytes_per_second: u64) {
         assert!(bytes_per_second > 0, "the bandwidth is zero; use `TestCluster::cut` instead");
         let link = self.link(from, to);
-        let narrow = NarrowLink::new(bytes_per_second, QUEUE_NANOS);
-        self.hosts.shared.lock().conditions.narrow_links.insert(link, narrow);
+        let bandwidth = BandwidthLimit::new(bytes_per_second, QUEUE_NANOS);
+        self.hosts.shared.lock().conditions.bandwidth_limits.insert(link, bandwidth);
         self.record(format!("the link from {from} to {to} is limited to {bytes_per_second} B/s"));
     }
 
@@ -342,7 +342,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// You keep the handle, and choose the disk. The replica is affected by all faults except those
     /// of the disk, but it is not compared, and all other methods ignore it.
     pub fn attach<N: RawStateMachine>(&self, id: u64, builder: Builder<N>) -> Builder<N> {
-        self.hosts.attach(id, builder, None)
+        self.hosts.attach(id, builder, None, false)
     }
 
     /// Returns the transport that [`attach`](Self::attach) sets, so that you can wrap it.

@@ -11,7 +11,7 @@ use littleraft::raw::{
 use littleraft_testing::{App, Test, Work};
 use tokio::time::{Instant, sleep};
 
-use crate::{SECOND, assert_fails};
+use crate::{leader_and_follower, SECOND, assert_fails};
 
 /// The number of harmless disk operations with which a commit begins.
 const PREPARATIONS: usize = 30;
@@ -147,7 +147,7 @@ async fn export_for_another_replica_takes_its_time() {
         for _ in 0..100 {
             cluster.replica(1).propose(1).await.unwrap();
         }
-        let follower = cluster.leader().await % 3 + 1;
+        let (_, follower) = leader_and_follower(&cluster).await;
         cluster.wipe(follower);
         cluster.restart(follower).unwrap();
         let start = Instant::now();

@@ -10,7 +10,7 @@ use littleraft::membership::MemberChange;
 use littleraft_testing::{App, Test};
 use tokio::time::{Instant, sleep};
 
-use crate::{Counter, SECOND, counters};
+use crate::{leader_and_follower, Counter, SECOND, counters};
 
 #[tokio::test(start_paused = true)]
 async fn handle_of_a_crashed_host_is_stopped() {
@@ -113,8 +113,7 @@ async fn isolated_leader_is_replaced_and_catches_up_after_healing() {
 #[tokio::test(start_paused = true)]
 async fn cut_affects_one_direction() {
     let test = counters().run(async |cluster| {
-        let leader = cluster.leader().await;
-        let follower = leader % 3 + 1;
+        let (leader, follower) = leader_and_follower(&cluster).await;
         sleep(SECOND).await;
         cluster.cut(follower, leader);
         sleep(2 * SECOND).await;

@@ -15,8 +15,9 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use littleraft::raw::RawStateMachine;
 use littleraft::{Context, StateMachine};
-use littleraft_testing::{App, Test};
+use littleraft_testing::{App, Test, TestCluster};
 use serde::{Deserialize, Serialize};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -36,6 +37,11 @@ impl StateMachine for Counter {
 
 fn counters() -> Test<Counter> {
     Test::new(App::new(Counter::default))
+}
+
+async fn leader_and_follower<M: RawStateMachine>(cluster: &TestCluster<M>) -> (u64, u64) {
+    let leader = cluster.leader().await;
+    (leader, leader % 3 + 1)
 }
 
 /// Checks that a test fails with this text, and returns the whole message.

@@ -3,22 +3,17 @@
 use std::time::Duration;
 
 use littleraft::{Context, StateMachine};
-use littleraft_testing::{App, Test, TestCluster, Work};
+use littleraft_testing::{App, Test, Work};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::{Counter, SECOND, counters};
+use crate::{SECOND, counters, leader_and_follower};
 
 /// Returns how many milliseconds a request takes.
 async fn millis<T, E: std::fmt::Debug>(request: impl Future<Output = Result<T, E>>) -> u128 {
     let start = Instant::now();
     request.await.unwrap();
     start.elapsed().as_millis()
-}
-
-async fn leader_and_follower<M: StateMachine>(cluster: &TestCluster<M>) -> (u64, u64) {
-    let leader = cluster.leader().await;
-    (leader, leader % 3 + 1)
 }
 
 #[tokio::test(start_paused = true)]
@@ -154,7 +149,7 @@ async fn large_command_takes_its_time_without_causing_an_election() {
 async fn random_faults_include_slowness_and_clocks() {
     let mut history = String::new();
     for seed in 1..=20 {
-        let test = Test::new(App::new(Counter::default)).seeds(seed..=seed).run(async |cluster| {
+        let test = counters().seeds(seed..=seed).run(async |cluster| {
             cluster.inject_faults();
             sleep(30 * SECOND).await;
             panic!("show the history");

@@ -1,5 +1,5 @@
 //! Scenario: the cluster stays available under steady writes, with slow workers and short silences.
-//! A replaced member must get its vote, and a light client must be served beside a heavy one.
+//! A replaced member must get its vote, and a light client must be served despite a heavy one.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a replica knows about itself before it enters a cluster.
+//! The identity and settings of a replica that has not entered a cluster yet.
 
 use littleraft_core::{MemberId, Membership};
 
