@@ -37,9 +37,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Computation {
-    /// The unfinished tasks, each with the time at which its lease expires.
-    tasks: BTreeMap<u64, SystemTime>,
+    /// The unfinished tasks. Each claimed task has the time at which its lease expires.
+    tasks: BTreeMap<u64, Option<SystemTime>>,
     results: BTreeMap<u64, u64>,
+    /// The term of the last command.
+    term: u64,
 }
 
 /// Repeating a command is harmless, so callers can retry after any error.
@@ -64,15 +66,21 @@ impl StateMachine for Computation {
     type Response = Option<u64>;
 
     fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {
+        // A new leader restarts all leases, because an outage may have kept workers from reporting.
+        if self.term != context.term {
+            self.term = context.term;
+            self.tasks.values_mut().flatten().for_each(|expiry| *expiry = context.time + LEASE);
+        }
         match command {
             Command::Submit { tasks } if self.tasks.is_empty() && self.results.is_empty() => {
-                self.tasks = (0..tasks).map(|task| (task, context.time)).collect();
+                self.tasks = (0..tasks).map(|task| (task, None)).collect();
             }
             Command::Submit { .. } => {}
             Command::Claim => {
                 let mut tasks = self.tasks.iter_mut();
-                let (task, expiry) = tasks.find(|(_, expiry)| **expiry <= context.time)?;
-                *expiry = context.time + LEASE;
+                let (task, expiry) =
+                    tasks.find(|(_, expiry)| expiry.is_none_or(|expiry| expiry <= context.time))?;
+                *expiry = Some(context.time + LEASE);
                 return Some(*task);
             }
             Command::Complete { task, result } => {

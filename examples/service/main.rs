@@ -45,17 +45,30 @@ use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
+const LEASE: Duration = Duration::from_secs(60);
+
 #[derive(Default, Serialize, Deserialize)]
 struct Registry {
     version: u64,
     services: BTreeMap<String, SocketAddr>,
     deadlines: BTreeMap<String, SystemTime>,
+    term: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Command {
     Register { name: String, address: SocketAddr },
     Remove { name: String },
+}
+
+impl Registry {
+    /// Restarts all leases under a new leader, because an outage may have prevented their renewal.
+    fn restart_leases_in_new_term(&mut self, context: &Context) {
+        if self.term != context.term {
+            self.term = context.term;
+            self.deadlines.values_mut().for_each(|deadline| *deadline = context.time + LEASE);
+        }
+    }
 }
 
 impl StateMachine for Registry {
@@ -69,6 +82,7 @@ impl StateMachine for Registry {
 
     fn on_timer(&mut self, context: &Context) {
         self.version += 1;
+        self.restart_leases_in_new_term(context);
         let deadlines = &mut self.deadlines;
         deadlines.retain(|_, deadline| *deadline > context.time);
         self.services.retain(|name, _| deadlines.contains_key(name));
@@ -76,10 +90,10 @@ impl StateMachine for Registry {
 
     fn apply(&mut self, command: Command, context: &Context) -> bool {
         self.version += 1;
+        self.restart_leases_in_new_term(context);
         match command {
             Command::Register { name, address } => {
-                let deadline = context.time + Duration::from_secs(60);
-                self.deadlines.insert(name.clone(), deadline);
+                self.deadlines.insert(name.clone(), context.time + LEASE);
                 self.services.insert(name, address).is_some()
             }
             Command::Remove { name } => {

@@ -55,10 +55,65 @@ async fn registration_expires_after_a_failover() {
         let services = |registry: &Registry| registry.services.clone();
         assert!(execute(State(cluster.replica(1)), register(1)).await.is_ok());
         cluster.crash(cluster.leader().await);
-        sleep(Duration::from_secs(50)).await;
+        // The first entry of the new term is the timer, which restarts the lease.
+        sleep(Duration::from_secs(110)).await;
         assert_eq!(cluster.assert_agreement(services).await.len(), 1);
         sleep(Duration::from_secs(11)).await;
         assert_eq!(cluster.assert_agreement(services).await, BTreeMap::new());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_abandoned_registration_expires_after_an_outage() {
+    let test = Test::new(App::new(Registry::default)).seeds(1..=5);
+    test.run(async |cluster| {
+        let propose = async |port| cluster.any().await.propose(register(port).0).await.unwrap();
+        propose(1).await;
+        propose(2).await;
+        cluster.ids().into_iter().for_each(|id| cluster.isolate(id));
+        sleep(Duration::from_secs(90)).await;
+        cluster.heal();
+        for _ in 0..4 {
+            sleep(Duration::from_secs(20)).await;
+            assert!(propose(1).await, "the registration should not have expired");
+        }
+        let names = |registry: &Registry| Vec::from_iter(registry.services.keys().cloned());
+        assert_eq!(cluster.assert_agreement(names).await, ["1"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn registration_in_a_new_term_lasts_one_lease() {
+    let test = Test::new(App::new(Registry::default));
+    test.run(async |cluster| {
+        cluster.restart(cluster.leader().await).unwrap();
+        cluster.any().await.propose(register(1).0).await.unwrap();
+        sleep(Duration::from_secs(61)).await;
+        assert!(cluster.assert_agreement(|registry| registry.services.is_empty()).await);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn registration_survives_a_restart_with_a_wrong_clock() {
+    let test = Test::new(App::new(Registry::default)).seeds(1..=5);
+    test.run(async |cluster| {
+        // One follower misses a write and the other crashes, so only the leader can be elected.
+        let leader = cluster.leader().await;
+        let (lagging, crashed) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        cluster.isolate(lagging);
+        cluster.replica(leader).propose(register(1).0).await.unwrap();
+        let before = cluster.replica(lagging).status().time;
+        cluster.crash(crashed);
+        cluster.heal();
+        cluster.shift_clock(leader, 3_600);
+        cluster.restart(leader).unwrap();
+
+        sleep(Duration::from_secs(20)).await;
+        assert!(cluster.replica(lagging).status().time > before + Duration::from_secs(3_600));
+        assert_eq!(cluster.assert_agreement(|registry| registry.services.len()).await, 1);
     })
     .await;
 }

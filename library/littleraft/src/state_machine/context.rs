@@ -21,12 +21,15 @@ pub struct Context {
     /// monotonic clock. If the leader's wall clock jumps, they converge on it gradually, by at most
     /// 100 ms per second.
     ///
+    /// **Cluster time can jump forward.** If a replica restarts and is elected before it receives
+    /// the time from another leader, it uses its own wall clock, even if that clock is wrong. The
+    /// interval between two entries also includes any outage. In both cases the term changes,
+    /// unless the leader was only paused and not replaced, as in a cluster with one voter.
+    ///
     /// **Cluster time is not the date.** After a clock error of one hour is corrected, cluster time
-    /// needs ten hours to converge. When the whole cluster restarts, it jumps forward to the wall
-    /// clock of the first leader, even if that clock is wrong, and it never jumps back. Don't
-    /// compare it with timestamps from other sources. If `apply` needs the date, put the proposer's
-    /// date into the command. Before an irreversible step, such as deleting old data, require that
-    /// a majority of the replicas has reported such a date.
+    /// needs ten hours to converge. Don't compare it with timestamps from other sources. If `apply`
+    /// needs the date, put the proposer's date into the command. Before an irreversible step, such
+    /// as deleting old data, require that a majority of the replicas has reported such a date.
     pub time: SystemTime,
 }
 

@@ -1,5 +1,5 @@
 //! The cluster time, which the leader writes into entries. State machines use it for timeouts, so
-//! it must not follow jumps of the wall clock.
+//! it must not follow jumps of the wall clock while the replica runs.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const RESOLUTION: u64 = 100;
 /// The cluster time, which advances at the rate of the monotonic clock.
 ///
 /// At startup, a replica initializes the cluster time from its wall clock. Followers adopt the time
-/// in the leader's messages, so that the next leader continues from the same time. The cluster time
-/// is therefore only reset to the wall clock when the whole cluster restarts.
+/// in the leader's messages, so that the next leader continues from the same time. If a replica is
+/// elected before it receives such a message, the cluster time can jump to its wall clock.
 pub(crate) struct ClusterClock {
     /// The cluster time when the host's clocks showed `at`.
     time: ClusterTime,
