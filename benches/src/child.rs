@@ -4,6 +4,7 @@
 //! The `builds` benchmark runs the child of another commit, so a change to this protocol prevents
 //! comparisons with earlier commits.
 
+use std::collections::VecDeque;
 use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -13,15 +14,19 @@ use std::time::{Duration, Instant};
 
 use littleraft::config::Config;
 use littleraft::disk::{Disk, DiskFile, DiskLock, RealDisk};
-use littleraft::membership::ReplicaId;
+use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
+use littleraft::transport::TcpCluster;
 use littleraft::{Context, Replica};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::delayed::Delayed;
 use crate::figures::median;
+use crate::flood::{SLOW_APPLY, SLOW_COMMAND, flood, light_load};
+use crate::options::Options;
 use crate::transfer::transfer_snapshot;
 
 /// The first argument of a child process.
@@ -67,11 +72,11 @@ pub struct MemberStatus {
 /// Otherwise, returns immediately.
 pub fn run_replica_if_child() {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [command, id, members, dir, witness @ ..] = &words[..]
+    if let [command, id, members, dir, rest @ ..] = &words[..]
         && command == SUBCOMMAND
     {
         let dir = Path::new(dir);
-        let witness = witness.first().map(|id| parse_number(id));
+        let witness = rest.first().and_then(|id| id.parse().ok());
         match parse_number(id) {
             id if Some(id) == witness => serve_as_witness(id, members, dir),
             id => serve(id, members, dir, witness),
@@ -99,8 +104,16 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
     let syncs = Arc::new(AtomicU64::new(0));
     let mut config = Config::default();
     config.witnesses.extend(witness.map(ReplicaId));
-    let replica = Replica::<Counter>::builder(id)
-        .members((1..).zip(members.split(',')))
+    let options = Options::from_command_line();
+    let mut builder = Replica::<Counter>::builder(id);
+    builder = match options.find::<String>("--idle") {
+        Some(address) => builder.idle(address),
+        None => builder.members((1..).zip(members.split(','))),
+    };
+    if let Some(round_trip) = options.find("--round-trip").map(Duration::from_millis) {
+        builder = builder.cluster(Delayed::new(TcpCluster::new(Vec::new(), None), round_trip));
+    }
+    let replica = builder
         .config(config)
         .data_dir(dir)
         .disk(CountingDisk(syncs.clone()))
@@ -115,6 +128,15 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
             ["run", operation, clients, millis] => {
                 run(&replica, &syncs, operation, parse_number(clients), parse_number(millis))
             }
+            ["flood", millis, ref timeout @ ..] => {
+                json!(flood(
+                    &replica,
+                    parse_millis(millis),
+                    timeout.first().copied().map(parse_millis)
+                ))
+            }
+            ["light-load", millis] => json!(light_load(&replica, parse_millis(millis))),
+            ["add-learner", id, address] => add_learner(&replica, parse_number(id), address),
             ["snapshot"] => json!(transfer_snapshot().as_micros() as u64),
             ["write-once"] => write_once(&replica),
             ["cpu"] => cpu_micros(),
@@ -135,6 +157,10 @@ fn respond(response: &Value) {
 
 fn parse_number(word: &str) -> u64 {
     word.parse().expect("argument should be a number")
+}
+
+fn parse_millis(word: &str) -> Duration {
+    Duration::from_millis(parse_number(word))
 }
 
 fn status(status: &Status) -> Value {
@@ -158,15 +184,14 @@ fn run(
     let before = syncs.load(Relaxed);
     let started_at = Instant::now();
     let until = started_at + Duration::from_millis(millis);
-    let mut micros: Vec<f64> = thread::scope(|scope| {
-        let clients: Vec<_> =
-            (0..clients).map(|_| scope.spawn(|| repeat_until(replica, operation, until))).collect();
-        clients
-            .into_iter()
-            .flat_map(|client| client.join().expect("client should not panic"))
-            .collect()
-    });
-    let seconds = started_at.elapsed().as_secs_f64();
+    let (mut micros, seconds) = if operation == "pipelined-write" {
+        let micros = pipeline_until(replica, clients as usize, until);
+        // Use the mean time per client, because the last write can add a whole round trip.
+        let seconds = micros.iter().sum::<f64>() / 1e6 / clients as f64;
+        (micros, seconds)
+    } else {
+        (run_threads(replica, operation, clients, until), started_at.elapsed().as_secs_f64())
+    };
     let synced = syncs.load(Relaxed) - before;
     micros.sort_by(f64::total_cmp);
     let count = micros.len() as f64;
@@ -180,6 +205,22 @@ fn run(
     })
 }
 
+fn run_threads(
+    replica: &Replica<Counter>,
+    operation: &str,
+    clients: u64,
+    until: Instant,
+) -> Vec<f64> {
+    thread::scope(|scope| {
+        let clients: Vec<_> =
+            (0..clients).map(|_| scope.spawn(|| repeat_until(replica, operation, until))).collect();
+        clients
+            .into_iter()
+            .flat_map(|client| client.join().expect("client should not panic"))
+            .collect()
+    })
+}
+
 fn repeat_until(replica: &Replica<Counter>, operation: &str, until: Instant) -> Vec<f64> {
     let mut micros = Vec::new();
     loop {
@@ -190,6 +231,22 @@ fn repeat_until(replica: &Replica<Counter>, operation: &str, until: Instant) -> 
         request(replica, operation).expect("request should succeed");
         micros.push(started_at.elapsed().as_secs_f64() * 1e6);
     }
+}
+
+/// Keeps `count` writes in flight from one thread, because thousands of threads would dominate the
+/// CPU time.
+fn pipeline_until(replica: &Replica<Counter>, count: usize, until: Instant) -> Vec<f64> {
+    let propose = || (Instant::now(), replica.propose(Bytes::from_static(PAYLOAD)));
+    let mut in_flight: VecDeque<_> = (0..count).map(|_| propose()).collect();
+    let mut micros = Vec::new();
+    while let Some((started_at, write)) = in_flight.pop_front() {
+        write.wait().expect("write should succeed");
+        micros.push(started_at.elapsed().as_secs_f64() * 1e6);
+        if Instant::now() < until {
+            in_flight.push_back(propose());
+        }
+    }
+    micros
 }
 
 fn request(replica: &Replica<Counter>, operation: &str) -> Result<(), Box<dyn std::error::Error>> {
@@ -208,6 +265,12 @@ fn request(replica: &Replica<Counter>, operation: &str) -> Result<(), Box<dyn st
 fn write_once(replica: &Replica<Counter>) -> Value {
     let write = replica.propose(Bytes::from_static(PAYLOAD));
     write.wait().expect("write should succeed");
+    json!({})
+}
+
+fn add_learner(replica: &Replica<Counter>, id: u64, address: &str) -> Value {
+    let change = replica.change_members(MemberChange::new().add_learner(id, address));
+    change.wait().expect("membership change should succeed");
     json!({})
 }
 
@@ -268,7 +331,10 @@ impl RawStateMachine for Counter {
 
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
-    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
+        if command == SLOW_COMMAND {
+            thread::sleep(SLOW_APPLY);
+        }
         self.0 += 1;
         Ok(self.0)
     }

@@ -1,17 +1,18 @@
-//! A cluster of three child processes.
+//! A cluster of three child processes, to which learners can be added.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::child::{MemberStatus, SUBCOMMAND, WriteStats};
+use crate::flood::Outcomes;
 use crate::temp_dir_in;
 
 const REPLICAS: u64 = 3;
@@ -25,6 +26,7 @@ pub struct Cluster {
     addresses: String,
     dir: TempDir,
     has_witness: bool,
+    round_trip: Duration,
 }
 
 /// The process of one replica.
@@ -50,19 +52,45 @@ impl Cluster {
     /// Like [`start_with`](Self::start_with), but runs the replicas from `program`, which must be
     /// one of these benchmarks.
     pub fn start_program(program: PathBuf, dir: Option<PathBuf>, has_witness: bool) -> Self {
+        Self::launch(program, dir, has_witness, Duration::ZERO)
+    }
+
+    /// Like [`start_program`](Self::start_program), but adds `round_trip` between the replicas.
+    pub fn start_delayed(program: PathBuf, dir: Option<PathBuf>, round_trip: Duration) -> Self {
+        Self::launch(program, dir, false, round_trip)
+    }
+
+    fn launch(
+        program: PathBuf,
+        dir: Option<PathBuf>,
+        has_witness: bool,
+        round_trip: Duration,
+    ) -> Self {
         let mut cluster = Self {
             program,
             members: Vec::new(),
-            addresses: free_addresses(),
+            addresses: free_addresses(REPLICAS),
             dir: temp_dir_in(dir),
             has_witness,
+            round_trip,
         };
         for id in 1..=REPLICAS {
-            let member = cluster.spawn(id);
+            let member = cluster.spawn(id, &[]);
             cluster.members.push(member);
         }
         cluster.leader();
         cluster
+    }
+
+    /// Adds a learner in a new process, and returns its id.
+    pub fn add_learner(&mut self) -> u64 {
+        let leader = self.leader();
+        let id = self.members.len() as u64 + 1;
+        let address = free_addresses(1);
+        self.members.push(self.spawn(id, &["--idle", &address]));
+        self.member(leader).send_request(&format!("add-learner {id} {address}"));
+        self.leader();
+        id
     }
 
     /// Waits until all members follow one leader, and returns its id.
@@ -109,7 +137,7 @@ impl Cluster {
         Duration::from_micros(micros.sum())
     }
 
-    /// Returns the members' ids.
+    /// Returns the voters' ids.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
         1..=REPLICAS
     }
@@ -126,14 +154,17 @@ impl Cluster {
 
     /// Restarts a killed member with its existing data.
     pub fn restart(&mut self, id: u64) {
-        *self.member(id) = self.spawn(id);
+        *self.member(id) = self.spawn(id, &[]);
     }
 
-    fn spawn(&self, id: u64) -> Member {
+    fn spawn(&self, id: u64, options: &[&str]) -> Member {
+        let round_trip = ["--round-trip".to_owned(), self.round_trip.as_millis().to_string()];
         let mut process = Command::new(&self.program)
             .args([SUBCOMMAND, &id.to_string(), &self.addresses])
             .arg(self.dir.path().join(id.to_string()))
             .args(self.has_witness.then(|| REPLICAS.to_string()))
+            .args(if self.round_trip.is_zero() { &[][..] } else { &round_trip })
+            .args(options)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -181,7 +212,8 @@ impl Member {
         Duration::from_micros(integer(&self.send_request("snapshot")))
     }
 
-    /// Like [`write`](Self::write), but also for `read`, `read-at-least`, `read-stale` and `query`.
+    /// Like [`write`](Self::write), but also for `read`, `read-at-least`, `read-stale`, `query` and
+    /// `pipelined-write`, in which one thread acts as all clients.
     pub fn run(&mut self, operation: &str, clients: u64, time: Duration) -> WriteStats {
         let response =
             self.send_request(&format!("run {operation} {clients} {}", time.as_millis()));
@@ -197,6 +229,30 @@ impl Member {
     /// Stops the background load.
     pub fn stop_load(&mut self) {
         self.send_request("stop-load");
+    }
+
+    /// Starts a client that floods this member with slow commands for `time`. Its commands have the
+    /// default timeout if `timeout` is `None`.
+    pub fn start_flood(&mut self, time: Duration, timeout: Option<Duration>) {
+        let timeout = timeout.map(|timeout| format!(" {}", timeout.as_millis()));
+        self.send(&format!("flood {}{}", time.as_millis(), timeout.unwrap_or_default()));
+    }
+
+    /// Starts a client that proposes ten slow commands per second for `time`.
+    pub fn start_light_load(&mut self, time: Duration) {
+        self.send(&format!("light-load {}", time.as_millis()));
+    }
+
+    /// Waits for the client of [`start_flood`](Self::start_flood) or
+    /// [`start_light_load`](Self::start_light_load).
+    pub fn wait_for_outcomes(&mut self) -> Outcomes {
+        serde_json::from_value(self.receive()).expect("outcomes should be valid")
+    }
+
+    /// Returns the numbers of threads and of open descriptors, or `None` without Linux's `/proc`.
+    pub fn threads_and_descriptors(&self) -> Option<(usize, usize)> {
+        let count = |name| fs::read_dir(format!("/proc/{}/{name}", self.process.id())).ok();
+        Some((count("task")?.count(), count("fd")?.count()))
     }
 
     /// Starts proposing writes repeatedly until a write succeeds. Use
@@ -253,8 +309,8 @@ fn integer(value: &Value) -> u64 {
 }
 
 /// Returns addresses with currently unused ports.
-fn free_addresses() -> String {
-    let sockets: Vec<TcpListener> = (0..REPLICAS)
+fn free_addresses(count: u64) -> String {
+    let sockets: Vec<TcpListener> = (0..count)
         .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port should be free"))
         .collect();
     let addresses = sockets

@@ -3,7 +3,9 @@
 
 mod child;
 mod cluster;
+mod delayed;
 mod figures;
+mod flood;
 mod options;
 mod report;
 mod temp;
@@ -12,6 +14,7 @@ mod transfer;
 pub use child::{Counter, MemberStatus, WriteStats, run_replica_if_child};
 pub use cluster::{Cluster, Member};
 pub use figures::{Spread, median};
+pub use flood::Outcomes;
 pub use options::Options;
 pub use report::{Bound, Report};
 pub use temp::temp_dir_in;

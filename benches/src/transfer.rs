@@ -1,15 +1,16 @@
 //! A snapshot transfer between two replicas in one process, over a link with a long round trip.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use littleraft::disk::MemoryDisk;
 use littleraft::status::Event;
-use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
+use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
 
-const ONE_WAY: Duration = Duration::from_millis(75);
+use crate::delayed::Delayed;
+
+const ROUND_TRIP: Duration = Duration::from_millis(150);
 const STATE_BYTES: usize = 48 << 20;
 
 /// Returns the time that it takes to send 48 MiB at a round trip of 150 ms.
@@ -21,7 +22,7 @@ pub(crate) fn transfer_snapshot() -> Duration {
         Replica::builder(id)
             .members([(1, "1"), (2, "2")])
             .disk(MemoryDisk::new())
-            .cluster(Delayed { link: Arc::new(hub.link(id)), queue: None })
+            .cluster(Delayed::new(hub.link(id), ROUND_TRIP))
             .import()
             .observer(move |event| {
                 if let Event::SendingSnapshot(..) | Event::SnapshotReceived(..) = event {
@@ -48,34 +49,4 @@ impl StateMachine for Blob {
     type Response = ();
 
     fn apply(&mut self, (): (), _: &Context) {}
-}
-
-struct Delayed<C> {
-    link: Arc<C>,
-    queue: Option<mpsc::Sender<(Instant, String, Box<Message>)>>,
-}
-
-impl<C: Cluster> Cluster for Delayed<C> {
-    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        Arc::get_mut(&mut self.link).expect("link should not be shared yet").start(inbox)?;
-        let (queue, messages) = mpsc::channel();
-        self.queue = Some(queue);
-        let link = self.link.clone();
-        thread::spawn(move || {
-            for (sent_at, address, message) in messages {
-                thread::sleep(ONE_WAY.saturating_sub(sent_at.elapsed()));
-                link.send(&address, message);
-            }
-        });
-        Ok(())
-    }
-
-    fn send(&self, address: &str, message: Box<Message>) {
-        let queue = self.queue.as_ref().expect("link should have started");
-        queue.send((Instant::now(), address.into(), message)).expect("thread should be running");
-    }
-
-    fn max_message_bytes(&self) -> usize {
-        self.link.max_message_bytes()
-    }
 }

@@ -1,8 +1,9 @@
 //! Compares two builds of these benchmarks. Both clusters run at the same time and are measured
-//! alternately in short rounds.
+//! alternately in short rounds. With `--round-trip`, adds that many milliseconds between the
+//! replicas, and checks only the throughput of pipelined writes.
 //!
 //! `builds --before PROGRAM [--after PROGRAM] [--starts 5] [--rounds 4] [--seconds 0.2]
-//! [--dir path] [--json]`
+//! [--round-trip MILLIS] [--dir path] [--json]`
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::{Cluster, Options, Report, Spread, run_replica_if_child};
+use littleraft_benches::{Bound, Cluster, Options, Report, Spread, run_replica_if_child};
 
 /// The operations, each with its numbers of clients.
 const WORKLOADS: [(&str, &[u64]); 5] = [
@@ -20,6 +21,9 @@ const WORKLOADS: [(&str, &[u64]); 5] = [
     ("read-stale", &[1, 64]),
     ("query", &[1, 64]),
 ];
+/// The numbers of pipelined writes in flight.
+const IN_FLIGHT: [u64; 2] = [64, 4_096];
+const THROUGHPUT_RATIO_MIN: f64 = 0.95;
 const IDLE_TIME: Duration = Duration::from_secs(4);
 
 /// A cluster of one build, and its measurements by name and unit.
@@ -36,22 +40,35 @@ fn main() -> ExitCode {
         .expect("--before must be the path of a benchmark binary from another build");
     let after = options
         .or("--after", std::env::current_exe().expect("current executable should have a path"));
+    let round_trip = options.find("--round-trip").map(Duration::from_millis);
     let mut old = BTreeMap::new();
     let mut new = BTreeMap::new();
     // Restart the clusters several times to average out random effects, such as file placement,
     // that stay constant for the lifetime of a cluster.
     for _ in 0..options.or("--starts", 5) {
         let sides = [(&before, &mut old), (&after, &mut new)].map(|(program, samples)| Side {
-            cluster: Cluster::start_program(program.clone(), options.find("--dir"), false),
+            cluster: Cluster::start_delayed(
+                program.clone(),
+                options.find("--dir"),
+                round_trip.unwrap_or_default(),
+            ),
             samples,
         });
-        measure(sides, &options);
+        match round_trip {
+            Some(_) => measure_throughput(sides, &options),
+            None => measure(sides, &options),
+        }
     }
     let mut report = Report::new("builds", &options);
     for (((name, unit), old), new) in old.iter().zip(new.values()) {
         report.figure(&format!("{name} before"), unit, Spread::of(old));
         report.figure(&format!("{name} after"), unit, Spread::of(new));
-        report.figure(&format!("{name} after / before"), "times", Spread::of_ratios(new, old));
+        let name = format!("{name} after / before");
+        let ratio = Spread::of_ratios(new, old);
+        match round_trip {
+            Some(_) => report.check(&name, "times", ratio, Bound::AtLeast(THROUGHPUT_RATIO_MIN)),
+            None => report.figure(&name, "times", ratio),
+        }
     }
     report.finish()
 }
@@ -82,7 +99,32 @@ fn measure(mut sides: [Side<'_>; 2], options: &Options) {
     sides.iter_mut().for_each(Side::fail_over);
 }
 
+fn measure_throughput(mut sides: [Side<'_>; 2], options: &Options) {
+    let time = Duration::from_secs_f64(options.or("--seconds", 2.0));
+    for (role, offset) in [("leader", 0), ("follower", 1)] {
+        for count in IN_FLIGHT {
+            // Warm up, so that WAL segments are allocated and flow control has adapted to the load.
+            for side in &mut sides {
+                side.throughput(offset, count, time);
+            }
+            for _ in 0..options.or("--rounds", 4) {
+                for side in &mut sides {
+                    let rate = side.throughput(offset, count, time);
+                    side.record(&format!("{role}, {count} in flight:"), "writes/s", rate);
+                }
+                sides.reverse();
+            }
+        }
+    }
+}
+
 impl Side<'_> {
+    /// Returns the writes per second through the member that is `offset` ids after the leader.
+    fn throughput(&mut self, offset: u64, in_flight: u64, time: Duration) -> f64 {
+        let id = (self.cluster.leader() - 1 + offset) % 3 + 1;
+        self.cluster.member(id).run("pipelined-write", in_flight, time).rate
+    }
+
     fn run(&mut self, operation: &str, clients: u64, time: Duration) {
         let leader = self.cluster.leader();
         let cpu_before = self.cluster.cpu_time();
