@@ -10,6 +10,7 @@ mod health;
 mod identity;
 mod join_messages;
 mod joining;
+mod learners;
 mod limits;
 mod log;
 mod member_changes;

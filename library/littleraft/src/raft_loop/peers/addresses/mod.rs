@@ -10,6 +10,9 @@
 //! - The reply also contains the addresses of the members that the sender cannot reach, so two
 //!   members that have both moved find each other through a third.
 //!
+//! Learners ping each other only while an address is in doubt, so that their cost grows linearly. A
+//! learner that has been promoted pings all members, even those that still consider it a learner.
+//!
 //! Pings name a data directory, so no other process can redirect a member's messages. Only an
 //! operator changes the recorded address. Safety never depends on any of this, because the core
 //! ignores messages for another recipient.
@@ -24,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Instant, Member, MemberId, Message, ReplicaId};
+use littleraft_core::{Instant, Member, MemberId, Message, ReplicaId, Role};
 
 use self::peer::Peer;
 use crate::config::addresses::{is_same_address, is_valid_address};
@@ -154,7 +157,15 @@ impl AddressBook {
     pub(crate) fn begin_round(&mut self, now: Instant, timeout: Duration) -> Vec<(MemberId, Ping)> {
         let mut targets = Vec::new();
         let mut missing = Vec::new();
+        let is_voter = |id: MemberId| {
+            let member = self.members.iter().find(|member| member.id == id.replica);
+            member
+                .is_some_and(|member| [member.role, member.next_role].contains(&Some(Role::Voter)))
+        };
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.recorded().is_some()) {
+            if !(is_voter(self.id) || is_voter(*id) || peer.is_in_doubt()) {
+                continue;
+            }
             targets.extend(peer.begin_round(now, timeout).into_iter().map(|at| (*id, at)));
             if peer.confirmed().is_none() {
                 missing.push(*id);

@@ -55,6 +55,11 @@ impl Peer {
         Some(&self.recorded.as_ref()?.address)
     }
 
+    /// Returns whether the recorded address has failed, or the replica may be at another one.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.candidates().count() > 1 || self.candidates().any(|only| only.state == State::Failed)
+    }
+
     /// Returns the best address at which the replica responds.
     pub(super) fn confirmed(&self) -> Option<&Arc<str>> {
         self.candidates()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use littleraft_core::message::Ping;
-use littleraft_core::{Instant, Member, MemberId};
+use littleraft_core::{Instant, Member, MemberId, Role};
 
 use super::{AddressBook, INTERVAL_MIN, NON_MEMBERS_MAX};
 
@@ -174,4 +174,20 @@ fn least_recent_non_member_is_evicted() {
     }
     let routes = [2, 10, 11].map(|id| network.route("a", id));
     assert_eq!(routes, [Some("b"), None, Some("11")]);
+}
+
+/// The learner's membership is outdated, so it does not ping the new voter on its own accord.
+#[test]
+fn learner_finds_a_promoted_learner_that_has_moved() {
+    let mut outdated = members(&MEMBERS);
+    for member in &mut outdated[1..] {
+        (member.role, member.next_role) = (Some(Role::Learner), Some(Role::Learner));
+    }
+    let mut network = Network::default();
+    network.start(3, "c", &[]);
+    network.book("c").set_members(Instant::ZERO, &outdated);
+    assert!(network.run().iter().all(|ping| ping.target == "a"));
+    network.start(2, "moved", &MEMBERS);
+    network.run();
+    assert_eq!(network.route("c", 2), Some("moved"));
 }
