@@ -68,7 +68,7 @@ pub(crate) fn send_metadata(server: &mut Server, to: MemberId, index: Index) {
 
 /// Returns whether this replica is a witness, and the result of `proposal` needs a state machine.
 pub(crate) fn rejects(server: &Server, proposal: &Proposal) -> bool {
-    server.config.witness && proposal.kind != EntryKind::Membership
+    server.config.witness && !matches!(proposal.kind, EntryKind::Membership | EntryKind::Noop)
 }
 
 /// Returns whether this replica is a witness with an empty log. It must not be elected, because the

@@ -318,3 +318,42 @@ fn stop_during_a_step_leaves_the_change_unknown() {
     node.deliver(conflicting_ping(node));
     assert_eq!(outcome(change), Err(MembersError::Unknown));
 }
+
+#[test]
+fn lost_change_or_rejection_is_repeated() {
+    let moved = Change::SetAddress(id(0), "moved".into());
+    let invalid = Change::SetAddress(id(7), "moved".into());
+    for (change, is_valid) in [(moved, true), (invalid, false)] {
+        let (mut cluster, _, follower) = Cluster::start();
+        cluster.drop_messages(move |message| match message.body {
+            Body::Forward(_) => is_valid,
+            _ => matches!(message.body, Body::ForwardRejected(..)),
+        });
+        let version = cluster.nodes[follower].status().members_version;
+        let pending = cluster.nodes[follower].change(change);
+        cluster.advance(SECOND);
+        cluster.heal();
+        cluster.advance(SECOND);
+        match outcome(pending) {
+            Ok(membership) => assert!(is_valid && membership.version == version + 1),
+            Err(error) => assert!(!is_valid && matches!(error, MembersError::Rejected(_))),
+        }
+    }
+}
+
+/// The no-op overtakes the change, which the leader then drops.
+#[test]
+fn delayed_change_is_appended_once() {
+    let (mut cluster, _, follower) = Cluster::start();
+    let mut delays = [SECOND].into_iter();
+    cluster.delay = Box::new(move |message| match message.body {
+        Body::Forward(_) => delays.next().unwrap_or_default(),
+        _ => Duration::ZERO,
+    });
+    let version = cluster.nodes[follower].status().members_version;
+    let pending = cluster.nodes[follower].change(Change::SetAddress(id(0), "moved".into()));
+    cluster.advance(SECOND / 2);
+    assert_eq!(outcome(pending).unwrap().version, version + 1);
+    cluster.advance(SECOND);
+    assert_eq!(cluster.nodes[follower].status().members_version, version + 1);
+}

@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use littleraft_core::{
-    Change, ChangeError, Instant, LogId, Membership, Proposal, Raft, Rejection, ReplicaId, Role,
+    Change, ChangeError, EntryKind, Instant, LogId, Membership, Proposal, Raft, Rejection,
+    ReplicaId, Role,
 };
 
 use crate::error::{Failure, MembersError, Unavailable, UnknownCause};
@@ -65,7 +67,8 @@ async fn commit(
 }
 
 /// Proposes changes once, and determines the outcome from the log. Terms never decrease along the
-/// log, so the attempt is lost if an entry of a later term is committed before its own.
+/// log, so the attempt is lost if an entry of a later term is committed before its own. It is also
+/// lost if one of the no-ops that follow it is appended first.
 async fn attempt(
     core: &SharedCore,
     changes: &Vec<Change>,
@@ -73,20 +76,23 @@ async fn attempt(
 ) -> Result<(), MembersError> {
     let proposal = Proposal { members_version, ..Proposal::changes(changes) };
     let (term, committed) = core.read(|core| (core.raft.term(), core.raft.commit_index()));
-    let receipt = core.update(|core| core.propose_change(proposal));
-    let appended = async {
-        let receipt = receipt.await.map_err(|_| MembersError::Unknown)?;
-        receipt.map_err(|rejection| to_error(rejection, members_version))
+    let mut receipt = core.update(|core| core.propose_change(proposal));
+    let lost = |Core { raft, .. }: &Core| {
+        let may_be_in_snapshot = committed < raft.base().index;
+        if may_be_in_snapshot { MembersError::Unknown } else { Unavailable::NoLeader.into() }
     };
-    let overtaken = core.until(|Core { raft, .. }| {
-        if raft.term_at(raft.commit_index()) <= Some(term) {
-            None
-        } else if committed < raft.base().index {
-            // A snapshot may cover the entry.
-            Some(Err(MembersError::Unknown))
-        } else {
-            Some(Err(Unavailable::NoLeader.into()))
+    let appended = async {
+        loop {
+            match core.host.timeout(core.election_timeout(), &mut receipt).await {
+                None => core.update(|core| core.propose_internal(EntryKind::Noop, Bytes::new())),
+                Some(Err(_)) => return Err(MembersError::Unknown),
+                Some(Ok(Err(Rejection::Gap(_)))) => return Err(core.read(lost)),
+                Some(Ok(receipt)) => return receipt.map_err(|why| to_error(why, members_version)),
+            }
         }
+    };
+    let overtaken = core.until(|core @ Core { raft, .. }| {
+        (raft.term_at(raft.commit_index()) > Some(term)).then(|| Err(lost(core)))
     });
     let position = or(appended, overtaken).await?;
     core.until(|core| check_commit(&core.raft, position)).await
