@@ -1,18 +1,33 @@
 //! Backpressure from the apply backlog.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use littleraft_core::{Change, ReplicaId};
 
-use super::fixture::{Cluster, FOREVER, Node, Operation, REQUEST_TIMEOUT, SECOND, TICK};
+use super::fixture::{Cluster, FOREVER, Node, Operation, REQUEST_TIMEOUT, SECOND, Store, TICK};
 use crate::Pending;
 use crate::error::{ProposeError, ReadError, Unavailable};
+use crate::raw::RawStateMachine;
+use crate::request::{Committed, ProposeOptions};
 
 /// The time per entry of a slow state machine, and the resulting entries per second.
 const COST: Duration = Duration::from_millis(5);
 const CAPACITY: usize = 200;
 
-type Proposal = Pending<usize, ProposeError>;
+type Proposal<R = usize> = Pending<Committed<R>, ProposeError>;
+
+/// A state machine that accepts an empty command.
+trait Machine: RawStateMachine<Command: Default> + Clone + Default {}
+impl<M: RawStateMachine<Command: Default> + Clone + Default> Machine for M {}
+
+fn propose<M: Machine>(node: &Node<M>, timeout: Duration) -> Proposal<M::Response> {
+    node.replica.propose_with(M::Command::default(), ProposeOptions::new().timeout(timeout))
+}
+
+fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
+    (0..count).map(|_| propose(&cluster.nodes[node], REQUEST_TIMEOUT)).collect()
+}
 
 fn outcomes<T, E>(requests: Vec<Pending<T, E>>) -> Vec<Result<T, E>> {
     assert!(requests.iter().all(Pending::is_ready));
@@ -24,144 +39,262 @@ fn assert_all_succeed(cluster: &mut Cluster, proposals: Vec<Proposal>) {
     assert_eq!(outcomes(proposals).into_iter().find_map(Result::err), None);
 }
 
-fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
-    (0..count).map(|_| cluster.nodes[node].propose("")).collect()
+/// Returns an idle cluster with slow commands, its leader and one follower.
+fn start_slow() -> (Cluster, usize, usize) {
+    let (mut cluster, leader, follower) = Cluster::start();
+    cluster.set_command_cost(COST);
+    (cluster, leader, follower)
 }
 
-/// Proposes commands at `factor` times the cluster's capacity for 12 seconds, spread over `nodes`.
-/// Also issues reads on those nodes.
-fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
-    cluster.set_command_cost(COST);
-    let mut proposals = Vec::new();
-    let mut reads = Vec::new();
-    let mut nodes = nodes.iter().copied().cycle();
-    let mut applied_in_time = 0;
-    for step in 0..12 * CAPACITY {
-        let node = nodes.next().expect("node list should not be empty");
-        proposals.extend(burst(cluster, node, factor));
-        if step % 20 == 0 {
-            reads.push(cluster.nodes[node].replica.read(|_| ()));
-            // A read starts every 100 ms, and no read may wait much longer than half the timeout.
-            assert!(reads.iter().rev().skip(32).all(Pending::is_ready));
+/// Proposes `count` commands in each `interval`, regardless of their outcomes.
+#[derive(Clone, Copy)]
+struct Client {
+    node: usize,
+    count: usize,
+    interval: Duration,
+    timeout: Duration,
+}
+
+impl Client {
+    fn light(node: usize) -> Self {
+        Self { node, count: 1, interval: SECOND / 10, timeout: REQUEST_TIMEOUT }
+    }
+
+    /// Proposes five times as many commands as the cluster can apply.
+    fn heavy(node: usize) -> Self {
+        Self { count: CAPACITY / 2, ..Self::light(node) }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Outcomes {
+    succeeded: usize,
+    busy: usize,
+    unknown: usize,
+    max_latency: Duration,
+}
+
+impl Outcomes {
+    fn record<T>(&mut self, result: Result<T, ProposeError>, latency: Duration) {
+        match result {
+            Ok(_) => self.succeeded += 1,
+            Err(ProposeError::Unavailable(Unavailable::Busy)) => self.busy += 1,
+            Err(ProposeError::Unknown(_)) => self.unknown += 1,
+            Err(error) => panic!("unexpected error: {error}"),
         }
-        cluster.advance(COST);
-        applied_in_time = cluster.nodes[node].status().applied as usize;
+        self.max_latency = self.max_latency.max(latency);
     }
-    cluster.advance(REQUEST_TIMEOUT);
-    let outcomes_of_reads = outcomes(reads);
-    let outcomes: Vec<_> = outcomes(proposals).into_iter().map(|result| result.map(drop)).collect();
-    let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
-    let succeeded = count(Ok(()));
-    let busy = count(Err(Unavailable::Busy.into()));
-    let unknown = outcomes.len() - succeeded - busy;
-    let summary = format!("{succeeded} succeeded, {busy} busy, {unknown} unknown");
-    assert!(unknown * 100 < outcomes.len(), "{summary}");
-    let completed = succeeded.min(applied_in_time);
-    assert!(completed * 10 >= 12 * CAPACITY * 9, "{summary}");
-    assert_eq!(outcomes_of_reads.into_iter().find_map(Result::err), None);
-}
 
-#[test]
-fn overloaded_leader_keeps_its_throughput() {
-    for factor in [2, 5] {
-        let (mut cluster, leader, _) = Cluster::start();
-        overload(&mut cluster, &[leader], factor);
+    #[track_caller]
+    fn assert_served_within(&self, latency: Duration) {
+        assert!(self.succeeded > 0 && self.busy + self.unknown == 0, "{self:?}");
+        assert!(self.max_latency < latency, "{self:?}");
     }
 }
 
-#[test]
-fn overloaded_follower_keeps_its_throughput() {
-    let (mut cluster, _, follower) = Cluster::start();
-    overload(&mut cluster, &[follower], 5);
+/// Runs the clients, and returns the outcomes that each has received by the end.
+fn run<M: Machine, const N: usize>(
+    cluster: &mut Cluster<M>,
+    clients: [Client; N],
+    seconds: u32,
+) -> [Outcomes; N] {
+    let mut states = clients.map(|_| (VecDeque::new(), Outcomes::default()));
+    for now in (0..seconds * 1_000).map(|tick| tick * TICK) {
+        for (client, (pending, outcomes)) in clients.iter().zip(&mut states) {
+            if now.as_millis() % client.interval.as_millis() == 0 {
+                let node = &cluster.nodes[client.node];
+                pending.extend((0..client.count).map(|_| (now, propose(node, client.timeout))));
+            }
+            while pending.front().is_some_and(|(_, next)| next.is_ready()) {
+                let (start, done) = pending.pop_front().unwrap();
+                outcomes.record(done.wait(), now - start);
+            }
+        }
+        cluster.advance(TICK);
+    }
+    states.map(|(_, outcomes)| outcomes)
 }
 
 #[test]
-fn cluster_overloaded_through_all_replicas_keeps_its_throughput() {
-    overload(&mut Cluster::start().0, &[0, 1, 2], 5);
+fn flood_runs_at_capacity_and_does_not_block_other_replicas() {
+    for (floods_leader, timeout) in [(true, 5), (false, 5), (true, 60), (false, 60)] {
+        let (mut cluster, leader, follower) = start_slow();
+        let (heavy, light) = if floods_leader { (leader, follower) } else { (follower, leader) };
+        let heavy = Client { timeout: timeout * SECOND, ..Client::heavy(heavy) };
+        let [heavy, light] = run(&mut cluster, [heavy, Client::light(light)], 10);
+        light.assert_served_within(3 * SECOND / 2);
+        assert!(heavy.succeeded > 9 * CAPACITY && heavy.unknown == 0, "{heavy:?}");
+    }
 }
 
-/// Returns an idle cluster and its leader. The state machines are slow, and each replica has
-/// already measured its apply rate.
-fn start_with_measured_rate() -> (Cluster, usize) {
-    start_with_timeout(REQUEST_TIMEOUT)
-}
-
-/// Like [`start_with_measured_rate`], with another timeout for requests.
-fn start_with_timeout(timeout: Duration) -> (Cluster, usize) {
-    let (mut cluster, leader, _) =
-        <Cluster>::start_with(3, |settings| settings.config.timeout = timeout);
+#[test]
+fn burst_after_cheap_commands_does_not_block_other_replicas() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let steady = Client { interval: TICK, ..Client::light(leader) };
+    run(&mut cluster, [steady], 3);
     cluster.set_command_cost(COST);
-    let proposals = burst(&mut cluster, leader, CAPACITY);
-    assert_all_succeed(&mut cluster, proposals);
-    (cluster, leader)
+    let heavy = Client { count: 4_000, interval: FOREVER, ..steady };
+    let [heavy, light] = run(&mut cluster, [heavy, Client::light(follower)], 7);
+    light.assert_served_within(3 * SECOND / 2);
+    assert_eq!(heavy.succeeded + heavy.busy, 4_000, "{heavy:?}");
 }
 
 #[test]
-fn uncommitted_proposals_count_as_backlog() {
-    let (mut cluster, leader) = start_with_measured_rate();
-    let follower = (leader + 1) % 3;
-    let mut proposals = burst(&mut cluster, follower, 10 * CAPACITY);
-    cluster.advance(TICK);
-    let rejected = proposals.split_off(3 * CAPACITY);
-    assert!(outcomes(rejected).iter().all(|outcome| *outcome == Err(Unavailable::Busy.into())));
-    proposals.truncate(2 * CAPACITY);
+fn flooded_replicas_share_the_capacity_and_the_backlog() {
+    let (mut cluster, ..) = <Cluster>::start_with(5, |_| {});
+    cluster.set_command_cost(COST);
+    run(&mut cluster, [Client::heavy(0)], 3);
+    let clients = [0, 1, 2, 3].map(Client::heavy);
+    run(&mut cluster, clients, 3);
+    let [a, b, c, d] = clients;
+    let [heavy @ .., light] = run(&mut cluster, [a, b, c, d, Client::light(4)], 13);
+    light.assert_served_within(3 * SECOND / 2);
+    // The commands of the earlier runs take the first three seconds.
+    for heavy in heavy {
+        assert!(heavy.succeeded > 10 * CAPACITY / 6 && heavy.unknown == 0, "{heavy:?}");
+    }
+}
+
+#[test]
+fn backlog_shrinks_after_the_cost_jumps() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let heavy = Client { count: 1_000, ..Client::heavy(leader) };
+    run(&mut cluster, [heavy], 1);
+    cluster.set_command_cost(COST);
+    run(&mut cluster, [heavy], 15);
+    let [_, light] = run(&mut cluster, [heavy, Client::light(follower)], 3);
+    light.assert_served_within(3 * SECOND / 2);
+}
+
+#[test]
+fn capacity_grows_after_the_cost_drops() {
+    let (mut cluster, leader, _) = start_slow();
+    run(&mut cluster, [Client::heavy(leader)], 2);
+    cluster.set_command_cost(Duration::ZERO);
+    cluster.advance(SECOND);
+    let proposals = burst(&mut cluster, leader, 5_000);
+    cluster.advance(50 * TICK);
+    assert_eq!(outcomes(proposals).into_iter().find_map(Result::err), None);
+}
+
+#[test]
+fn window_of_an_earlier_burst_expires() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let proposals = burst(&mut cluster, leader, 4_000);
+    assert_all_succeed(&mut cluster, proposals);
+    cluster.advance(SECOND);
+    cluster.set_command_cost(COST);
+    drop(burst(&mut cluster, leader, 4_000));
+    let [light] = run(&mut cluster, [Client::light(follower)], 3);
+    light.assert_served_within(3 * SECOND / 2);
+}
+
+#[test]
+fn short_timeouts_fail_before_the_log() {
+    let (mut cluster, leader, _) = start_slow();
+    let heavy = Client { timeout: SECOND / 2, ..Client::heavy(leader) };
+    let [heavy] = run(&mut cluster, [heavy], 5);
+    assert!(heavy.succeeded > 4 * CAPACITY && heavy.unknown == 0, "{heavy:?}");
+}
+
+/// Each of these commands times out before it is committed.
+#[test]
+fn expired_commands_still_count_as_backlog() {
+    let (mut cluster, leader, follower) = start_slow();
+    cluster.delay = Box::new(|_| 5 * TICK);
+    let heavy = Client { count: 8, interval: TICK, timeout: 2 * TICK, node: follower };
+    let [_, light] = run(&mut cluster, [heavy, Client::light(leader)], 3);
+    light.assert_served_within(3 * SECOND / 2);
+}
+
+#[test]
+fn bulk_import_over_a_long_link_runs_at_capacity() {
+    let (mut cluster, _, follower) = start_slow();
+    cluster.delay = Box::new(|_| 75 * TICK);
+    let timeout = 60 * SECOND;
+    let import = Client { node: follower, count: 10 * CAPACITY, interval: FOREVER, timeout };
+    let [import] = run(&mut cluster, [import], 11);
+    assert_eq!(import.succeeded, 10 * CAPACITY, "{import:?}");
+}
+
+#[test]
+fn cheap_commands_take_one_round_trip_on_a_long_link() {
+    let (mut cluster, leader, _) = Cluster::start();
+    cluster.delay = Box::new(|_| 75 * TICK);
+    let client = Client { count: 100, interval: 20 * TICK, ..Client::light(leader) };
+    run(&mut cluster, [client], 2);
+    let [outcomes] = run(&mut cluster, [client], 6);
+    outcomes.assert_served_within(170 * TICK);
+}
+
+#[test]
+fn commands_that_waited_for_a_leader_are_not_rejected() {
+    let (mut cluster, leader, _) = Cluster::start();
+    cluster.drop_messages(|_| true);
+    let proposals = burst(&mut cluster, leader, 1_000);
+    cluster.advance(3 * SECOND);
+    cluster.heal();
     assert_all_succeed(&mut cluster, proposals);
 }
 
 #[test]
-fn accepted_backlog_grows_with_the_timeout() {
-    let (mut cluster, leader) = start_with_timeout(4 * REQUEST_TIMEOUT);
-    let proposals = burst(&mut cluster, leader, 8 * CAPACITY);
-    cluster.advance(REQUEST_TIMEOUT);
-    assert_all_succeed(&mut cluster, proposals);
+fn command_that_a_hung_state_machine_holds_up_is_busy() {
+    let (mut cluster, _, follower) = Cluster::start();
+    cluster.nodes[follower].set_command_cost(FOREVER);
+    let _patient = Vec::from_iter((0..100).map(|_| propose(&cluster.nodes[follower], FOREVER)));
+    assert_eq!(cluster.propose(follower, ""), Err(Unavailable::Busy.into()));
 }
 
 #[test]
 fn membership_change_is_exempt_from_backpressure() {
-    let (mut cluster, leader) = start_with_measured_rate();
+    let (mut cluster, leader, _) = start_slow();
     let last = burst(&mut cluster, leader, 10 * CAPACITY).split_off(10 * CAPACITY - 1);
     let version = cluster.nodes[leader].status().membership().version;
     let _change = cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
     cluster.advance(10 * TICK);
-    assert_eq!(outcomes(last), [Err(Unavailable::Busy.into())]);
     assert!(cluster.nodes[leader].status().membership().version > version);
-}
-
-#[test]
-fn estimate_recovers_when_the_state_machine_speeds_up() {
-    let (mut cluster, leader) = start_with_measured_rate();
-    cluster.set_command_cost(Duration::ZERO);
-    for _ in 0..4 {
-        drop(burst(&mut cluster, leader, 100));
-        cluster.advance(20 * TICK);
-    }
-    let proposals = burst(&mut cluster, leader, 5_000);
-    assert_all_succeed(&mut cluster, proposals);
+    cluster.advance(REQUEST_TIMEOUT);
+    assert_eq!(outcomes(last), [Err(Unavailable::Busy.into())]);
 }
 
 #[test]
 fn hung_follower_does_not_throttle_the_leader() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.nodes[follower].set_command_cost(FOREVER);
-    let mut proposals = Vec::new();
-    for _ in 0..10 {
-        proposals.extend(burst(&mut cluster, leader, 500));
-        cluster.advance(SECOND);
+    let [heavy] = run(&mut cluster, [Client::heavy(leader)], 5);
+    heavy.assert_served_within(SECOND / 10);
+}
+
+fn start_stores(operation: Operation, cost: Duration) -> (Cluster<Store>, usize, usize) {
+    let (cluster, leader, follower) = Cluster::start_with(3, |_| {});
+    for node in &cluster.nodes {
+        node.tasks.host.set_cost(operation, cost);
     }
-    assert_all_succeed(&mut cluster, proposals);
+    (cluster, leader, follower)
 }
 
 #[test]
-fn burst_is_accepted_despite_a_high_cost_per_batch() {
-    let (mut cluster, leader, _) = Cluster::start();
-    cluster.nodes[leader].tasks.host.set_cost(Operation::Batch, 20 * TICK);
-    let mut proposals = Vec::new();
-    for _ in 0..100 {
-        proposals.push(cluster.nodes[leader].propose(""));
-        cluster.advance(20 * TICK);
+fn slow_commit_is_not_taken_for_overload() {
+    for cost in [25, 100, 200].map(|millis| millis * TICK) {
+        let (mut cluster, leader, _) = start_stores(Operation::Commit, cost);
+        let sporadic = Client { interval: SECOND / 2, ..Client::light(leader) };
+        run(&mut cluster, [sporadic], 6);
+        let steady = Client { interval: 2 * TICK, ..sporadic };
+        let [rising] = run(&mut cluster, [steady], 4);
+        rising.assert_served_within(12 * cost);
+        let [steady] = run(&mut cluster, [steady], 2);
+        steady.assert_served_within(3 * cost + 10 * TICK);
     }
-    proposals.extend(burst(&mut cluster, leader, 5_000));
-    assert_all_succeed(&mut cluster, proposals);
+}
+
+/// The store only buffers a command in `apply`, and does the work in `commit`.
+#[test]
+fn work_in_commit_counts_as_backlog() {
+    let (mut cluster, leader, follower) = start_stores(Operation::Command, COST);
+    let heavy = Client { timeout: 60 * SECOND, ..Client::heavy(leader) };
+    let [heavy, light] = run(&mut cluster, [heavy, Client::light(follower)], 10);
+    light.assert_served_within(2 * SECOND);
+    assert!(heavy.succeeded > 8 * CAPACITY, "{heavy:?}");
 }
 
 #[test]
@@ -180,6 +313,17 @@ fn burst_is_accepted_after_one_slow_command() {
 }
 
 #[test]
+fn short_timeouts_succeed_after_one_slow_command() {
+    let (mut cluster, leader, _) = Cluster::start();
+    cluster.set_command_cost(SECOND / 4);
+    cluster.propose(leader, "").unwrap();
+    cluster.set_command_cost(Duration::ZERO);
+    let client = Client { timeout: SECOND / 2, ..Client::heavy(leader) };
+    let [outcomes] = run(&mut cluster, [client], 1);
+    outcomes.assert_served_within(SECOND / 5);
+}
+
+#[test]
 fn proposal_is_accepted_during_a_catch_up_that_ends_in_time() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.nodes[follower].set_command_cost(COST);
@@ -188,8 +332,17 @@ fn proposal_is_accepted_during_a_catch_up_that_ends_in_time() {
     assert_all_succeed(&mut cluster, proposals);
     cluster.heal();
     cluster.advance(SECOND);
-    let proposals = burst(&mut cluster, follower, 10);
+    let proposals = burst(&mut cluster, follower, 5);
     assert_all_succeed(&mut cluster, proposals);
+}
+
+#[test]
+fn small_commands_do_not_starve_a_large_one() {
+    let (mut cluster, leader, _) =
+        <Cluster>::start_with(3, |settings| settings.config.uncommitted_bytes = 1 << 20);
+    let _small =
+        Vec::from_iter((0..60).map(|_| cluster.nodes[leader].propose("x".repeat(16 << 10))));
+    assert_eq!(cluster.propose(leader, "x".repeat(128 << 10)), Ok(61));
 }
 
 fn slow_read(node: &Node, cost: Duration) -> Pending<(), ReadError> {
@@ -202,8 +355,10 @@ fn slow_read(node: &Node, cost: Duration) -> Pending<(), ReadError> {
 fn reads_cannot_starve_a_slow_batch() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
     cluster.set_command_cost(COST);
-    let proposals = burst(&mut cluster, node, 2 * CAPACITY);
+    let proposals =
+        Vec::from_iter((0..2 * CAPACITY).map(|_| propose(&cluster.nodes[node], 60 * SECOND)));
     while !proposals.iter().all(Pending::is_ready) {
+        assert!(cluster.elapsed < 20 * SECOND);
         cluster.advance(TICK);
         cluster.wait(slow_read(&cluster.nodes[node], SECOND / 2)).unwrap();
     }
@@ -227,7 +382,7 @@ fn read_budget_is_a_share_of_the_timeout() {
 /// The reads take a tenth of the applier's time, and the applier is never idle.
 #[test]
 fn write_overload_does_not_exhaust_the_read_budget() {
-    let (mut cluster, leader) = start_with_measured_rate();
+    let (mut cluster, leader, _) = start_slow();
     cluster.nodes[leader].tasks.host.set_cost(Operation::Read, 10 * TICK);
     let mut reads = Vec::new();
     for _ in 0..150 {

@@ -75,7 +75,7 @@ fn member_receives_requests_in_order_with_their_remaining_time() {
 
 #[test]
 fn requests_beyond_the_limits_are_rejected() {
-    for (count, bytes) in [(15, 0), (1, 4_000)] {
+    for (count, bytes) in [(16, 0), (1, 4_000)] {
         let mut node = start_waiting();
         assert!((0..count).all(|_| !node.propose("x".repeat(bytes)).is_ready()));
         node.run();

@@ -104,7 +104,7 @@ fn remaining_capacity<P, T, E>(
 fn finished_commands_release_their_capacity() {
     let submit = |node: &Node| (node.propose("x"), node.replica.register_session());
     // Each command counts as 257 bytes.
-    assert_eq!(remaining_capacity(submit, |node| node.propose("")), 4_000 / 257);
+    assert_eq!(remaining_capacity(submit, |node| node.propose("")), 4_000_usize.div_ceil(257));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn incoming_messages_are_limited_in_bytes_until_they_are_processed() {
             // The replica discards a message from another cluster when it processes it.
             node.replica.inbox().deliver(Message { cluster: 2, body, ..heartbeat() });
         }
-        assert_eq!(Arc::strong_count(&mebibyte) - 1, 63);
+        assert_eq!(Arc::strong_count(&mebibyte) - 1, 64);
         node.run();
     }
 }

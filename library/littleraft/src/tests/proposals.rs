@@ -246,8 +246,8 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
     follower.commit();
     follower.forwarded(["a"]);
     // Both commands have released their share of the limit.
-    let _accepted = ["c"; 15].map(|command| follower.propose(command));
-    follower.forwarded(["c"; 15]);
+    let accepted = ["c"; 16].map(|command| follower.propose(command));
+    assert!(!accepted.iter().any(Pending::is_ready));
 }
 
 #[test]
@@ -304,11 +304,10 @@ fn permanent_rejection_also_fails_later_commands() {
 #[test]
 fn commands_beyond_the_limit_are_rejected() {
     let mut follower = Follower::new();
-    let _accepted = ["a"; 15].map(|command| follower.propose(command));
+    let _accepted = ["a"; 16].map(|command| follower.propose(command));
     let rejected = follower.propose("b");
     assert_eq!(outcome(rejected), Err(Unavailable::Busy.into()));
-    let [first, ..] = follower.forwarded(["a"; 15]);
+    let [first, ..] = follower.forwarded(["a"; 8]);
     follower.append(&[&first], 1);
-    let _accepted = follower.propose("c");
-    follower.forwarded(["c"]);
+    assert!(!follower.propose("c").is_ready());
 }

@@ -71,7 +71,7 @@ fn rejected_expired_and_stopped_proposals_count_as_failed() {
     assert!(matches!(expired, Err(ProposeError::Unknown(_))));
     until("it has failed", || counts(leader) == [0, 0, 1]);
 
-    let large = || leader.propose("x".repeat(600 << 10).into());
+    let large = || leader.propose("x".repeat(1 << 20).into());
     let pending = large();
     assert_eq!(wait(large()), Err(Unavailable::Busy.into()));
     assert_eq!(counts(leader), [1, 0, 2]);

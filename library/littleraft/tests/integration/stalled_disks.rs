@@ -78,7 +78,7 @@ fn slow_batches_are_applied_in_order() {
     until("the state machine blocks", || is_blocked.load(Ordering::SeqCst));
 
     // Queue several batches. Commands that arrive during a stall are committed together.
-    for _ in 0..3 {
+    for _ in 0..2 {
         let last =
             await_status(&replica, |status| status.committed == status.last_index).last_index;
         let stall = gate.lock();

@@ -11,7 +11,7 @@ use littleraft::raw::{
 use littleraft_testing::{App, Test, Work};
 use tokio::time::{Instant, sleep};
 
-use crate::{leader_and_follower, SECOND, assert_fails};
+use crate::{SECOND, assert_fails, leader_and_follower};
 
 /// The number of harmless disk operations with which a commit begins.
 const PREPARATIONS: usize = 30;
@@ -134,7 +134,7 @@ async fn batch_takes_the_time_of_one_commit() {
         let replica = cluster.replica(1);
         replica.read(|_| ()).await.unwrap();
         let start = Instant::now();
-        (0..10).for_each(|_| drop(replica.propose(1)));
+        (0..7).for_each(|_| drop(replica.propose(1)));
         replica.propose(1).await.unwrap();
         assert_eq!(start.elapsed().as_secs(), 1);
     });

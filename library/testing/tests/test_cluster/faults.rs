@@ -10,7 +10,7 @@ use littleraft::membership::MemberChange;
 use littleraft_testing::{App, Test};
 use tokio::time::{Instant, sleep};
 
-use crate::{leader_and_follower, Counter, SECOND, counters};
+use crate::{Counter, SECOND, counters, leader_and_follower};
 
 #[tokio::test(start_paused = true)]
 async fn handle_of_a_crashed_host_is_stopped() {

@@ -21,7 +21,7 @@ async fn short_durations_add_up() {
     let test = counters().duration(Work::Apply, Duration::from_micros(300)).run(async |cluster| {
         let leader = cluster.replica(cluster.leader().await);
         (1..1_000).for_each(|_| drop(leader.propose(1)));
-        assert!((300..320).contains(&millis(leader.propose(1)).await));
+        assert!((300..350).contains(&millis(leader.propose(1)).await));
     });
     test.await;
 }

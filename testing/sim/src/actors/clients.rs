@@ -85,7 +85,8 @@ pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
         else {
             continue;
         };
-        let is_late = Duration::from_nanos(now.at - submitted.at) >= submitted.timeout;
+        let elapsed = Duration::from_nanos(now.at - submitted.at);
+        let is_late = elapsed >= submitted.timeout;
         let is_justified = match error {
             ProposeError::Unknown(UnknownCause::Timeout) => is_late,
             ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > submitted.installs,
@@ -95,8 +96,9 @@ pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
                 submitted.required_term == Some(wanted) && current != wanted
             }
             ProposeError::Unavailable(DiskFull) => world.faults.allows(Fault::FullDisk),
+            // Any state machine is slow at times, but a command first waits for its backlog.
             ProposeError::Unavailable(Busy) => {
-                world.environment.has_low_uncommitted_limit() || submitted.is_lagging
+                world.environment.has_low_uncommitted_limit() || elapsed >= submitted.timeout / 3
             }
             ProposeError::Unavailable(Repairing) => is_late && world.faults.data_loss.is_some(),
             // Simulated commands are never too large.

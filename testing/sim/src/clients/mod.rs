@@ -57,7 +57,7 @@ pub(crate) enum Operation<M: RawStateMachine> {
         submission: Submission,
         pending: Pending<Committed<M::Response>, ProposeError>,
     },
-    Register(Submission, Pending<Session, ProposeError>),
+    Register(Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
     Linearizable {
         invoked_at: u64,
@@ -172,17 +172,6 @@ impl<M: Simulated> Clients<M> {
         self.pending.push(read);
     }
 
-    /// Returns whether a proposal may be pending on this replica.
-    pub(crate) fn has_proposals_at(&self, id: u64) -> bool {
-        self.pending.iter().any(|operation| match operation {
-            Operation::Command { tag, .. } => self.submissions[tag].incarnation.id == id,
-            Operation::SessionCommand { submission, .. } | Operation::Register(submission, _) => {
-                submission.incarnation.id == id
-            }
-            _ => false,
-        })
-    }
-
     fn new_tag(&mut self) -> u64 {
         self.history.record_call(self.next_tag);
         self.next_tag += 1;
@@ -239,7 +228,7 @@ impl<M: Simulated> Clients<M> {
         let abandons_session = random.chance_permille(30);
         let session = self.session.as_mut().filter(|_| !abandons_session);
         let Some(session) = session else {
-            return Operation::Register(submission, replica.register_session());
+            return Operation::Register(replica.register_session());
         };
         let recent = self.acknowledged.values().nth_back(random.below(8) as usize);
         let duplicate = recent.filter(|_| random.chance_permille(100));
@@ -286,7 +275,7 @@ impl<M: Simulated> Clients<M> {
             Operation::SessionCommand { request, submission, pending } => {
                 self.complete_attempt(request, submission, pending.wait())
             }
-            Operation::Register(_, pending) => {
+            Operation::Register(pending) => {
                 if let Ok(session) = pending.wait() {
                     self.session = Some(session);
                 }
@@ -468,7 +457,7 @@ impl<M: RawStateMachine> Operation<M> {
             Self::Command { pending, .. } | Self::SessionCommand { pending, .. } => {
                 pending.is_ready()
             }
-            Self::Register(_, pending) => pending.is_ready(),
+            Self::Register(pending) => pending.is_ready(),
             Self::Linearizable { pending, .. } => pending.is_ready(),
             Self::Query(_, pending) => pending.is_ready(),
             Self::Read(read) => read.is_ready(),

@@ -23,10 +23,6 @@ pub(crate) struct Submission {
     pub(crate) term: u64,
     /// The only term in which the command may be applied.
     pub(crate) required_term: Option<u64>,
-    /// Whether the host was slow, and had a backlog. The backlog includes uncommitted entries and
-    /// pending proposals, because they would be applied first. Earlier slowness counts, because the
-    /// estimate of the apply rate recovers only as further entries are applied.
-    pub(crate) is_lagging: bool,
 }
 
 impl Submission {

@@ -50,8 +50,6 @@ pub(crate) struct Host<M: Simulated> {
     /// The latest read confirmation round that it has started.
     pub(crate) read_round: u64,
     pub(crate) is_slow: bool,
-    /// The last incarnation that recovered from being slow.
-    pub(crate) was_slow_in: Option<u64>,
     /// Whether messages to it are delayed.
     pub(crate) has_delayed_inbound: bool,
     pub(crate) degradation: Option<Degradation>,

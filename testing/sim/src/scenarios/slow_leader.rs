@@ -53,9 +53,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
 fn degrade(world: &mut World<'_, impl Simulated>, hosts: &[u64], degradation: Degradation) {
     world.log_event(format!("{hosts:?} become slow: {degradation:?}"));
     for &id in hosts {
-        let host = world.host(id);
-        host.degradation = Some(degradation);
-        host.was_slow_in = Some(host.incarnation);
+        world.host(id).degradation = Some(degradation);
     }
 }
 

@@ -129,10 +129,7 @@ impl<M: Simulated> World<'_, M> {
     pub(crate) fn end_faults(&mut self, id: u64) {
         self.network.reconnect(id);
         if let Some(host) = self.hosts.get_mut(&id) {
-            // A hung disk stalls the applier too, which then counts as slow.
-            if mem::take(&mut host.is_slow) || host.stall.disk_hangs {
-                host.was_slow_in = Some(host.incarnation);
-            }
+            host.is_slow = false;
             host.work.set([]);
             host.has_delayed_inbound = false;
             host.disk.set_free_space(None);

@@ -11,7 +11,6 @@ use crate::addresses::address;
 use crate::clients::submission::Submission;
 use crate::clients::{Operation, QUERY};
 use crate::host::process::each;
-use crate::host::running::Running;
 use crate::operator::{PendingChange, Transfer};
 use crate::state_machine::Simulated;
 use crate::state_machine::ledger::Incarnation;
@@ -25,13 +24,6 @@ impl<M: Simulated> World<'_, M> {
         if !self.serves_clients(id) || host.setup.is_witness {
             return None;
         }
-        let is_slow =
-            host.is_slow || host.stall.disk_hangs || host.was_slow_in == Some(host.incarnation);
-        let has_backlog = |running: &Running<M>| {
-            running.raft().last_applied() < running.raft().last().index
-                || running.leader_tasks.is_some()
-                || self.clients.has_proposals_at(id)
-        };
         Some(Submission {
             incarnation: Incarnation { id, number: host.incarnation },
             at: host.clock.read(self.now),
@@ -39,7 +31,6 @@ impl<M: Simulated> World<'_, M> {
             installs: running.map_or(0, |running| running.installs),
             term: running.map_or(0, |running| running.raft().term()),
             required_term: None,
-            is_lagging: running.is_none_or(|running| is_slow && has_backlog(running)),
         })
     }
 

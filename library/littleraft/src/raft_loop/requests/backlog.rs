@@ -1,84 +1,118 @@
-//! Estimates how long a new proposal would wait for the local state machine.
+//! Limits this replica's commands, so that the unapplied entries of all replicas together take
+//! about one second to apply. Further commands wait here, before they enter the log.
 //!
-//! The time per entry is measured only while the state machine is saturated. At low load, that time
-//! is dominated by the fixed cost of a batch, and so does not predict how fast a burst is applied.
+//! Each replica measures what its own commands cost the local state machine. It may send a command
+//! while the whole backlog is below [`TARGET`], or while its own part is below an equal share.
+//!
+//! A cost is only known once a command has been applied, so a *window* also limits the number of
+//! unapplied commands. It starts small and grows as commands are applied, like TCP's slow start.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use littleraft_core::{ClusterTime, Entry, Instant, Now};
+use littleraft_core::{Instant, Raft};
 
-/// The minimum length of a measurement. It is shorter than one slice of the applier, so that each
-/// full slice yields a sample.
-const WINDOW: Duration = Duration::from_millis(75);
-/// The estimate is the median of this many samples, so that one slow command or a pause of the
-/// process does not affect it.
-const SAMPLES: usize = 7;
-/// The age from which a received entry is part of a catch-up rather than of the current load.
-const CATCH_UP_AGE: Duration = Duration::from_secs(1);
+use crate::raft_loop::shared_core::Core;
 
-/// The apply rate and the progress of the local state machine.
-#[derive(Default)]
-pub(crate) struct Backlog {
-    /// Recent samples of the time per entry, oldest first. The samples are initially zero, so that
-    /// no proposal is rejected before the first measurements.
-    samples: [Duration; SAMPLES],
-    time_per_entry: Duration,
-    window_start: Instant,
-    window_entries: u64,
-    /// The index of the last entry that either was in the log at startup or arrived during a
-    /// catch-up.
-    catch_up_end: u64,
+/// The time in which the backlog of a cluster can be applied.
+pub(super) const TARGET: Duration = Duration::from_secs(1);
+/// A command only enters a backlog that takes at most this fraction of its timeout.
+const TIMEOUT_SHARE: u32 = 5;
+/// A command stops waiting when only this multiple of that backlog remains until its deadline, so
+/// that it is unlikely to time out with an unknown outcome.
+const MARGIN: u32 = 3;
+const WINDOW_MIN: usize = 8;
+/// The factor by which a full window grows when all its commands have been applied.
+const GROWTH: usize = 4;
+/// The time after which a mostly unused window shrinks, because the next burst may cost more.
+const UNUSED_MAX: Duration = Duration::from_secs(5);
+
+/// The time limits of a command.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TimeLimits {
+    pub(super) deadline: Instant,
+    max_backlog: Duration,
+}
+
+impl TimeLimits {
+    pub(super) fn new(now: Instant, timeout: Duration) -> Self {
+        Self { deadline: now + timeout, max_backlog: TARGET.min(timeout / TIMEOUT_SHARE) }
+    }
+}
+
+/// The part of the backlog that this replica has proposed.
+pub(super) struct Backlog {
+    /// The indexes of the commands that are committed, but not applied.
+    committed: VecDeque<u64>,
+    /// The recent average of the time per command.
+    cost: Duration,
+    window: usize,
+    used_at: Instant,
 }
 
 impl Backlog {
-    /// Creates the estimator of a replica whose log ends at `last` at startup.
-    pub(crate) fn new(last: u64) -> Self {
-        Self { catch_up_end: last, ..Self::default() }
+    pub(super) fn new() -> Self {
+        let committed = VecDeque::new();
+        Self { committed, cost: Duration::ZERO, window: WINDOW_MIN, used_at: Instant::ZERO }
     }
 
-    /// Records that a batch of entries ending with `entry` was written to the local log.
-    pub(crate) fn record_append(&mut self, now: Now, entry: &Entry) {
-        if now.cluster - ClusterTime::from_nanos(entry.time) >= CATCH_UP_AGE {
-            self.catch_up_end = entry.position.index;
-        }
+    /// Returns whether the `next` command may follow the `uncommitted` ones that were sent.
+    pub(super) fn has_room(&self, raft: &Raft, uncommitted: usize, next: TimeLimits) -> bool {
+        self.committed.len() + uncommitted < self.window
+            && self.time(raft, uncommitted) <= next.max_backlog
     }
 
-    /// Starts a measurement, because the idle state machine has received work.
-    pub(crate) fn start_window(&mut self, now: Now) {
-        self.window_start = now.monotonic;
-        self.window_entries = 0;
+    /// Returns whether the `next` command has waited too long for the backlog to shrink.
+    pub(super) fn is_late(&self, core: &Core, uncommitted: usize, next: TimeLimits) -> bool {
+        next.deadline - core.now.monotonic < MARGIN * next.max_backlog
+            && self.time(&core.raft, uncommitted) > next.max_backlog
     }
 
-    /// Records that `entries` were applied, how many committed entries remain, and whether the
-    /// applier has run out of work.
-    pub(crate) fn record_applied(&mut self, now: Now, entries: u64, remaining: u64, is_idle: bool) {
-        self.window_entries += entries;
-        let elapsed = now.monotonic - self.window_start;
-        if self.window_entries == 0 || (!is_idle && elapsed < WINDOW) {
+    /// Estimates the time of the whole backlog, but at most as if each member had proposed as much
+    /// as this one.
+    fn time(&self, raft: &Raft, uncommitted: usize) -> Duration {
+        let own = self.committed.len() + uncommitted;
+        // Forwarded commands may not be in the local log yet.
+        let last = raft.last().index.max(raft.commit_index() + uncommitted as u64);
+        let all = (last - raft.last_applied()) as usize;
+        times(self.cost, all.min(own * raft.membership().members.len()))
+    }
+
+    pub(super) fn record_commit(&mut self, index: u64) {
+        self.committed.push_back(index);
+    }
+
+    /// Records that the entries up to `index` are applied, of which this replica's took `time`.
+    pub(super) fn record_applied(&mut self, index: u64, time: Duration, uncommitted: usize) {
+        let was_full = self.committed.len() + uncommitted >= self.window;
+        let count = self.committed.partition_point(|committed| *committed <= index);
+        if count == 0 {
             return;
         }
-        let mut sample = elapsed / self.window_entries.try_into().unwrap_or(u32::MAX);
-        let is_saturated = elapsed >= WINDOW && remaining >= self.window_entries;
-        if !is_saturated {
-            sample = sample.min(self.time_per_entry);
+        self.committed.drain(..count);
+        // The average spans the previous round of the window, so that one pause has little effect.
+        let previous = self.window / GROWTH;
+        self.cost = times(self.cost, previous).saturating_add(time) / (previous + count) as u32;
+        if was_full {
+            self.window += (GROWTH - 1) * count;
         }
-        self.samples.rotate_left(1);
-        self.samples[SAMPLES - 1] = sample;
-        let mut sorted = self.samples;
-        sorted.sort_unstable();
-        self.time_per_entry = sorted[SAMPLES / 2];
-        self.start_window(now);
+        // With slow commands, the time is the limit, and the window only follows it.
+        let affordable = (2 * TARGET).div_duration_f64(self.cost) as usize;
+        self.window = self.window.min(affordable).max(WINDOW_MIN);
     }
 
-    /// Estimates how long a request waits if the entries `applied + 1..=last` must be applied
-    /// first.
-    ///
-    /// Entries that are not part of a catch-up are counted twice, as a safety margin. Sustained
-    /// overload keeps the backlog at its limit, so without this margin requests would time out
-    /// whenever the apply rate drops briefly.
-    pub(crate) fn estimate_wait(&self, applied: u64, last: u64) -> Duration {
-        let all = last.saturating_sub(applied);
-        let recent = last.saturating_sub(applied.max(self.catch_up_end));
-        self.time_per_entry.saturating_mul((all + recent).try_into().unwrap_or(u32::MAX))
+    /// Shrinks the window if it has been much larger than the number of pending commands.
+    pub(super) fn expire_window(&mut self, now: Instant, uncommitted: usize, unsent: usize) {
+        let own = self.committed.len() + uncommitted;
+        if now >= self.used_at + UNUSED_MAX {
+            self.window = self.window.min(2 * own).max(WINDOW_MIN);
+        }
+        if own + unsent >= self.window / GROWTH {
+            self.used_at = now;
+        }
     }
+}
+
+fn times(cost: Duration, count: usize) -> Duration {
+    cost.saturating_mul(count.try_into().unwrap_or(u32::MAX))
 }

@@ -1,7 +1,9 @@
 //! Follows the durable index of a durable state machine, and syncs it if that index lags too far.
 
 use std::mem;
+use std::time::Duration;
 
+use super::replay::{REPLAY_TIME_MAX, Replay};
 use crate::config::{Config, Retention};
 use crate::error::StopReason;
 use crate::state_machine::raw::RawStateMachine;
@@ -10,9 +12,10 @@ use crate::storage::Storage;
 use crate::storage::snapshot_files::SnapshotFiles;
 use crate::workers::{Report, Workers};
 
-/// The applied entries or bytes after which the durable index is read, unless the log retains less.
+/// The applied entries after which the durable index is read, unless the log retains less.
 const POLL_ENTRIES: u64 = 1_000;
 const POLL_BYTES: u64 = 4 << 20;
+const POLL_TIME: Duration = Duration::from_secs(1);
 /// The lag of the durable index from which the status reports that a state machine does not sync.
 const UNSYNCED_ENTRIES_MAX: u64 = 100_000;
 const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
@@ -21,12 +24,11 @@ const NOT_SYNCED: &str = "the state machine does not become durable, so the log 
 
 pub(super) struct SyncPolicy {
     retention: Retention,
-    /// The entries and bytes that were applied since the durable index was last read.
-    new_entries: u64,
-    new_bytes: u64,
-    /// The last known durable index, and the bytes that were applied since it advanced.
+    /// The entries that were applied since the durable index was last read.
+    new: Replay,
+    /// The last known durable index, and the entries that were applied since it advanced.
     durable: u64,
-    unsynced_bytes: u64,
+    unsynced: Replay,
     has_warned: bool,
     /// The index of a received snapshot, which is removed once that index is durable.
     received: Option<u64>,
@@ -43,10 +45,9 @@ impl SyncPolicy {
     ) -> Self {
         let mut policy = Self {
             retention: config.retention(),
-            new_entries: 0,
-            new_bytes: 0,
+            new: Replay::default(),
             durable: 0,
-            unsynced_bytes: 0,
+            unsynced: Replay::default(),
             has_warned: false,
             received: storage.snapshot.as_ref().map(|base| base.position.index),
             files: storage.files.clone(),
@@ -57,8 +58,7 @@ impl SyncPolicy {
     }
 
     pub(super) fn record_install(&mut self, index: u64) {
-        self.new_entries = 0;
-        self.new_bytes = 0;
+        self.new = Replay::default();
         self.durable = index;
         self.received = Some(index);
     }
@@ -66,25 +66,23 @@ impl SyncPolicy {
     pub(super) fn record_applied<M: RawStateMachine>(
         &mut self,
         state: &mut ReplicatedState<M>,
-        entries: u64,
-        bytes: usize,
+        slice: Replay,
         free_bytes: Option<u64>,
     ) -> Result<(), StopReason> {
         let Retention { tail_entries, tail_bytes, .. } = self.retention;
         self.remove_staged(state);
-        self.new_entries += entries;
-        self.new_bytes += bytes as u64;
-        if self.new_entries < POLL_ENTRIES.min(tail_entries)
-            && self.new_bytes < POLL_BYTES.min(tail_bytes)
+        self.new += slice;
+        if self.new.entries < POLL_ENTRIES.min(tail_entries)
+            && (self.new.bytes as u64) < POLL_BYTES.min(tail_bytes)
+            && self.new.time < POLL_TIME
         {
             return Ok(());
         }
-        self.unsynced_bytes += self.new_bytes;
-        self.new_entries = 0;
-        self.new_bytes = 0;
+        self.unsynced += mem::take(&mut self.new);
         if self.read_lag(state) >= tail_entries.min(UNSYNCED_ENTRIES_MAX)
-            || self.unsynced_bytes >= tail_bytes.min(UNSYNCED_BYTES_MAX)
-            || self.unsynced_bytes > free_bytes.unwrap_or(u64::MAX) / 2
+            || self.unsynced.bytes as u64 >= tail_bytes.min(UNSYNCED_BYTES_MAX)
+            || self.unsynced.bytes as u64 > free_bytes.unwrap_or(u64::MAX) / 2
+            || self.unsynced.time >= REPLAY_TIME_MAX
         {
             self.sync(state)?;
         }
@@ -98,7 +96,7 @@ impl SyncPolicy {
         let previous = self.durable;
         self.durable = state.durable_index();
         if self.durable > previous {
-            self.unsynced_bytes = 0;
+            self.unsynced = Replay::default();
             if mem::take(&mut self.has_warned) {
                 self.workers.status.set_snapshot_error(None);
             }
@@ -111,7 +109,8 @@ impl SyncPolicy {
         state: &mut ReplicatedState<M>,
     ) -> Result<(), StopReason> {
         state.sync()?;
-        if self.read_lag(state) >= UNSYNCED_ENTRIES_MAX || self.unsynced_bytes >= UNSYNCED_BYTES_MAX
+        if self.read_lag(state) >= UNSYNCED_ENTRIES_MAX
+            || self.unsynced.bytes as u64 >= UNSYNCED_BYTES_MAX
         {
             if !mem::replace(&mut self.has_warned, true) {
                 self.workers.warn(NOT_SYNCED.into());

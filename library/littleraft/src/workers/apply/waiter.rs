@@ -15,6 +15,8 @@ pub(crate) enum Waiter<R> {
     Committed(Responder<Committed<R>, ProposeError>),
     /// Waits for a new session.
     Session(Responder<Session, ProposeError>),
+    /// Has timed out.
+    Expired,
 }
 
 /// Waiters and the indices of their entries, in ascending order.
@@ -40,6 +42,7 @@ impl<R> Waiter<R> {
             (Self::Session(responder), Ok(Outcome::Session(id))) => {
                 responder.send(Ok(Session::registered(id)))
             }
+            (Self::Expired, _) => {}
             (_, Ok(_)) => panic!("waiter and outcome kinds do not match"),
         }
     }
@@ -50,6 +53,7 @@ impl<R> Waiter<R> {
             Self::Response(responder) => responder.send(Err(error)),
             Self::Committed(responder) => responder.send(Err(error)),
             Self::Session(responder) => responder.send(Err(error)),
+            Self::Expired => {}
         }
     }
 }
