@@ -94,7 +94,7 @@ impl Restoration {
     /// The backup's sessions belong to clients of the old cluster, so only the time is kept.
     fn sessions(&self) -> Sessions {
         let mut sessions = Sessions::default();
-        sessions.advance_time(self.time);
+        sessions.advance_time(self.begin.index, self.time);
         sessions
     }
 

@@ -1,6 +1,6 @@
 //! Sessions, which ensure that a retried command is applied exactly once.
 
-use super::fixture::{Cluster, TICK};
+use super::fixture::{Cluster, SECOND, Store, TICK};
 use crate::Pending;
 use crate::error::{ProposeError, Unavailable};
 use crate::replica::options::ProposeOptions;
@@ -87,7 +87,8 @@ fn commands_apply_once_across_failovers() {
                 if let Some(Err(error)) =
                     slot.take_if(|pending| pending.is_ready()).map(Pending::wait)
                 {
-                    assert!(error.is_unknown() || error == Unavailable::NoLeader.into(), "{error}");
+                    let causes = [Unavailable::NoLeader.into(), Unavailable::Busy.into()];
+                    assert!(error.is_unknown() || causes.contains(&error), "{error}");
                     *slot = Some(attempt(cluster, node));
                 }
             }
@@ -125,4 +126,22 @@ fn invalid_session_attempts_are_rejected() {
         }
     }
     assert_eq!(cluster.read(follower).unwrap().commands, ["third"]);
+}
+
+/// Each client that has ever started would otherwise add to the size of every commit.
+#[test]
+fn abandoned_sessions_expire() {
+    let (mut cluster, node, _) = Cluster::<Store>::start_with(1, |_| {});
+    let node = &mut cluster.nodes[node];
+    let _pending = Vec::from_iter((0..4_096).map(|_| node.replica.register_session()));
+    node.run();
+    let stored_bytes_after = |seconds| {
+        for _ in 0..seconds {
+            drop(node.propose(""));
+            node.advance(SECOND);
+        }
+        node.inspect(|store| store.committed.1.0.len())
+    };
+    let [before, after] = [1_790, 20].map(stored_bytes_after);
+    assert!(before > 30_000 && after < 3_000, "{before}, {after}");
 }

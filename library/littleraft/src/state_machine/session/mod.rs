@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 /// The cluster keeps up to 4,096 sessions, with 1,024 responses each and 65,536 in total. Beyond
 /// that, it evicts the least recently used session, whose commands then fail with
 /// [`SessionExpired`](crate::error::ProposeError::SessionExpired). Beyond 1 MiB of responses, it
-/// discards the oldest ones, but still detects their retries.
+/// discards the oldest ones, but still detects their retries. Beyond 128 sessions, it also evicts
+/// those that were unused for 30 minutes or more, not counting outages.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
