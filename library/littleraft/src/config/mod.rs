@@ -70,7 +70,8 @@ pub struct Config {
 
     /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last
     /// snapshot, clamped to this range. Defaults to 16 MiB to 1 GiB. Durable state machines ignore
-    /// it. If disk space is low, snapshots are taken earlier.
+    /// it. A snapshot is taken earlier if disk space is low, or if a restart would have to replay
+    /// commands for more than 5 s, and for four times as long as the last snapshot took.
     ///
     /// Each replica lowers this threshold and the next one by up to a quarter, depending on its id,
     /// so that the replicas take their snapshots at different times.
@@ -93,6 +94,11 @@ pub struct Config {
     pub retained_bytes: Option<u64>,
     /// The size of the additional log that a leader retains for a follower that is catching up, so
     /// that the follower needs no further snapshot. Defaults to 1 GiB.
+    ///
+    /// The limit grows by the snapshot data that the follower has received, but never exceeds the
+    /// free disk space. The log is released when the follower has caught up, or has been silent for
+    /// a minute. If the limit ends a transfer, the leader logs a warning, and reports it in
+    /// [`snapshot_error`](crate::status::Status::snapshot_error).
     pub catch_up_bytes: u64,
 
     /// The total size of a leader's uncommitted commands, and of each replica's pending proposals,

@@ -108,6 +108,8 @@ pub struct Status {
     #[serde(serialize_with = "as_text")]
     pub apply_error: Option<ApplyError>,
     /// The reason why the last snapshot failed. The log keeps growing until a snapshot succeeds.
+    /// A leader also reports a follower that has exceeded
+    /// [`catch_up_bytes`](crate::config::Config::catch_up_bytes), until it has caught up.
     #[serde(serialize_with = "as_text")]
     pub snapshot_error: Option<Arc<str>>,
     /// The reason why the replica has stopped permanently. It remains `None` during a repair.

@@ -9,7 +9,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::mem;
 
 use bytes::Bytes;
-use futures_channel::mpsc;
+use futures_channel::{mpsc, oneshot};
 use futures_util::StreamExt;
 use littleraft_core::message::{Content, InstallSnapshot};
 use littleraft_core::{LogId, SnapshotMeta};
@@ -28,6 +28,9 @@ const READ_AHEAD_UNLIMITED: usize = 1 << 28;
 
 /// The data of a chunk, and whether it is the last one.
 type ChunkResult = io::Result<(Vec<u8>, bool)>;
+
+/// Completes when the worker of a snapshot has ended.
+pub(crate) type Closed = oneshot::Receiver<()>;
 
 /// A snapshot to send. Dropping it ends its worker.
 pub(crate) struct OutgoingSnapshot {
@@ -48,7 +51,7 @@ impl OutgoingSnapshot {
         position: LogId,
         chunk_bytes: usize,
         workers: &Workers,
-    ) -> io::Result<Self> {
+    ) -> io::Result<(Self, Closed)> {
         let mut file = files.open(position).map_err(io::Error::other)?;
         // A CRC over the whole file, including its trailer, would be the same for every snapshot.
         let mut trailer = [0; TRAILER_BYTES];
@@ -69,7 +72,7 @@ impl OutgoingSnapshot {
         stream_id: u64,
         chunk_bytes: usize,
         workers: &Workers,
-    ) -> io::Result<Self> {
+    ) -> io::Result<(Self, Closed)> {
         let mut view = workers.cancellation.wrap(view);
         Self::start(base, Content::Streamed(stream_id), chunk_bytes, workers, move |out| {
             view.write_to(out)
@@ -82,8 +85,9 @@ impl OutgoingSnapshot {
         chunk_bytes: usize,
         workers: &Workers,
         mut write: impl FnMut(&mut ChunkWriter) -> io::Result<()> + Send + 'static,
-    ) -> io::Result<Self> {
+    ) -> io::Result<(Self, Closed)> {
         let (passes, mut requests) = channel();
+        let (close, closed) = oneshot::channel();
         let own_workers = workers.clone();
         workers.spawn(TaskKind::ReadSnapshot, async move || {
             while requests.ready().await
@@ -96,8 +100,9 @@ impl OutgoingSnapshot {
                 let written = write(&mut out);
                 out.finish(written);
             }
+            drop((write, close));
         })?;
-        Ok(Self {
+        let snapshot = Self {
             probe: InstallSnapshot {
                 rpc_id: 0,
                 base,
@@ -111,7 +116,8 @@ impl OutgoingSnapshot {
             pass: None,
             // Without threads, a writer that blocks would never be resumed.
             read_ahead: if workers.host.has_threads() { 0 } else { READ_AHEAD_UNLIMITED },
-        })
+        };
+        Ok((snapshot, closed))
     }
 
     /// Returns the chunk that starts at `offset`. Cancel-safe.

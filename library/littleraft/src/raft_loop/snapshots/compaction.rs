@@ -11,11 +11,11 @@ use crate::config::Retention;
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: u64 = 4 << 20;
 
-/// A follower that is making progress.
+/// A follower that is catching up.
 #[derive(Clone, Copy)]
-pub(crate) struct ActiveFollower {
-    /// The index up to which the follower's log matches the leader's.
-    pub match_index: u64,
+pub(crate) struct LaggingFollower {
+    /// The index after which the follower needs entries.
+    pub index: u64,
     /// The number of bytes of the latest snapshot that the follower has stored.
     pub snapshot_bytes: u64,
 }
@@ -76,6 +76,10 @@ impl Compaction {
         compaction
     }
 
+    pub(crate) fn compactable(&self) -> u64 {
+        self.compactable
+    }
+
     /// Records that `bytes` of entries were applied, up to `index`.
     pub(crate) fn record_applied(&mut self, index: u64, bytes: usize) {
         self.bytes += bytes as u64;
@@ -132,11 +136,11 @@ impl Compaction {
     /// snapshot after another.
     pub(crate) fn take_due(
         &mut self,
-        followers: impl Iterator<Item = ActiveFollower>,
+        followers: impl Iterator<Item = LaggingFollower>,
     ) -> Option<u64> {
         let needed = followers.map(|follower| {
             let floor = self.sample_before(self.max_retained_bytes(follower));
-            follower.match_index.max(floor)
+            follower.index.max(floor)
         });
         let index = needed.fold(self.compactable, u64::min);
         if index <= self.compacted || !self.is_worth_compacting(index) {
@@ -149,7 +153,7 @@ impl Compaction {
     /// Returns the maximum number of bytes to retain for a follower. The limit increases by the
     /// number of snapshot bytes that the follower has received, because the log is not expected to
     /// grow faster than the snapshot is transferred.
-    fn max_retained_bytes(&self, follower: ActiveFollower) -> u64 {
+    fn max_retained_bytes(&self, follower: LaggingFollower) -> u64 {
         let wanted = follower.snapshot_bytes.saturating_add(self.config.catch_up_bytes);
         // Limit the retained entries to the remaining free space, so that they use at most half of
         // the space that would otherwise be free.
@@ -219,7 +223,7 @@ mod tests {
         compaction: &mut Compaction,
         entries: impl IntoIterator<Item = u64>,
         bytes: usize,
-        follower: Option<ActiveFollower>,
+        follower: Option<LaggingFollower>,
     ) -> u64 {
         for index in entries {
             compaction.record_applied(index, bytes);
@@ -230,8 +234,8 @@ mod tests {
     }
 
     /// Returns a follower that has received `snapshot_bytes` of a snapshot, and no entries.
-    fn receiving(snapshot_bytes: usize) -> Option<ActiveFollower> {
-        Some(ActiveFollower { match_index: 0, snapshot_bytes: snapshot_bytes as u64 })
+    fn receiving(snapshot_bytes: usize) -> Option<LaggingFollower> {
+        Some(LaggingFollower { index: 0, snapshot_bytes: snapshot_bytes as u64 })
     }
 
     #[test]

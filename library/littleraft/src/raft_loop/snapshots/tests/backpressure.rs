@@ -55,7 +55,9 @@ fn source(env: &WorkerEnv) -> (OutgoingSnapshot, Arc<AtomicUsize>) {
     let written = Arc::new(AtomicUsize::new(0));
     let view = CountingView(written.clone());
     (
-        OutgoingSnapshot::from_view(view, snapshot_at(9, 1), 1, CHUNK_BYTES, &env.workers).unwrap(),
+        OutgoingSnapshot::from_view(view, snapshot_at(9, 1), 1, CHUNK_BYTES, &env.workers)
+            .unwrap()
+            .0,
         written,
     )
 }
@@ -75,7 +77,8 @@ fn chunks_are_contiguous_and_only_the_last_is_marked() {
         let view: Vec<u8> = (0..bytes).collect();
         let mut source =
             OutgoingSnapshot::from_view(view.clone(), snapshot_at(9, 1), 1, 10, &env.workers)
-                .unwrap();
+                .unwrap()
+                .0;
         let mut received = Vec::new();
         for remaining in (0..bytes.div_ceil(10).max(1)).rev() {
             let chunk = wait(source.chunk_at(received.len() as u64)).unwrap();

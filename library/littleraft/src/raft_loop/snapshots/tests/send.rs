@@ -124,7 +124,7 @@ fn late_reply_to_an_earlier_snapshot_is_ignored() {
     let mut leader = Leader::sending();
     let earlier = leader.rpc_id;
     leader.reply(Received);
-    assert_eq!(leader.run_after(ELECTION_TIMEOUT), "open file, probe");
+    assert_eq!(leader.run_after(10 * ELECTION_TIMEOUT), "open file, probe");
     assert_eq!(leader.reply_to(earlier, Received), "");
     assert_eq!(leader.run_after(ELECTION_TIMEOUT), "probe", "the transfer should continue");
 }
@@ -190,7 +190,7 @@ fn transfer_resumes_after_the_receiver_restarts() {
 fn snapshot_without_replies_is_given_up() {
     let mut leader = Leader::sending();
     leader.disconnect();
-    for (time, is_open) in [(60 * SECOND - TICK, true), (TICK, false)] {
+    for (time, is_open) in [(59 * SECOND, true), (SECOND, false)] {
         assert_eq!(leader.run_after(time), "");
         assert_eq!(leader.node().tasks.kinds().contains(&TaskKind::ReadSnapshot), is_open);
     }
@@ -198,22 +198,22 @@ fn snapshot_without_replies_is_given_up() {
 }
 
 #[test]
-fn rejected_snapshot_is_retried_after_backoff() {
+fn rejected_snapshot_is_retried_after_a_growing_backoff() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Rejected), "");
-    assert_eq!(leader.run_after(10 * ELECTION_TIMEOUT - TICK), "");
-    assert_eq!(leader.run_after(TICK), "open view, probe");
+    for backoff in [10, 20, 40] {
+        assert_eq!(leader.run_after(backoff * ELECTION_TIMEOUT - TICK), "");
+        assert_eq!(leader.run_after(TICK), "open view, probe");
+        assert_eq!(leader.reply(Rejected), "");
+    }
 }
 
+/// The follower must first reset its log, and its report may be delayed.
 #[test]
-fn rejected_snapshot_is_not_resent() {
-    for (end, backoff, next) in
-        [(Rejected, 10, "open view, probe"), (Received, 1, "open file, probe")]
-    {
-        let mut leader = Leader::sending();
-        leader.reply(end);
-        assert_eq!(leader.run_after(backoff * ELECTION_TIMEOUT), next);
-    }
+fn follower_has_time_to_report_a_received_snapshot() {
+    let mut leader = Leader::sending();
+    leader.reply(Received);
+    assert_eq!(leader.run_after(10 * ELECTION_TIMEOUT - TICK), "");
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn chunks_respect_the_rate_limit() {
     let mut leader = Leader::sending_with(|settings| settings.config.snapshot_rate = Some(2));
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     assert_eq!(leader.reply(NextOffset(4)), "", "four bytes take two seconds");
-    assert_eq!(leader.run_after(2 * SECOND - TICK), "");
-    assert_eq!(leader.run_after(TICK), "chunk at 4");
+    assert!(!leader.run_after(2 * SECOND - TICK).contains("chunk"));
+    assert!(leader.run_after(TICK).contains("chunk at 4"));
 }
 
 /// Returns a leader with two chunks in flight on a link with a round trip of 100 ms.
@@ -289,22 +289,16 @@ fn lost_empty_last_chunk_is_resent() {
     assert_eq!(leader.reply(NextOffset(end)), format!("chunk at {end}"));
 }
 
-/// After installing the snapshot, the follower needs the entries that were appended in the
-/// meantime.
+/// The receiver abandons a transfer after two minutes without a message.
 #[test]
-fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
+fn follower_is_probed_during_a_slow_export() {
     let mut leader = Leader::sending();
-    let older = leader.cluster.write_and_snapshot(leader.node);
-    leader.cluster.write_and_snapshot(leader.node);
-    for offset in [4, 8] {
-        leader.reply(NextOffset(offset));
-        leader.run_after(59 * SECOND);
-    }
-    // The follower still replies, but makes no progress.
-    leader.reply(NextOffset(8));
-    assert!(!leader.node().has_compacted(older));
-    leader.run_after(2 * SECOND);
-    assert!(leader.node().has_compacted(older));
+    leader.node().tasks.hold(TaskKind::ReadSnapshot);
+    assert_eq!(leader.reply(NextOffset(0)), "");
+    assert_eq!(leader.run_after(ELECTION_TIMEOUT), "probe");
+    assert_eq!(leader.reply(NextOffset(0)), "");
+    leader.node().tasks.release(TaskKind::ReadSnapshot);
+    assert_eq!(leader.run_after(TICK), "chunk at 0");
 }
 
 #[test]
