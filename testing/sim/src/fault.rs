@@ -178,9 +178,9 @@ impl Fault {
 pub struct Faults(pub(crate) Vec<Fault>);
 
 impl Faults {
-    /// Returns all faults except `overload`, which the library does not survive yet.
+    /// Returns all faults.
     pub fn all() -> Self {
-        Self(Fault::ALL.into_iter().filter(|fault| *fault != Fault::Overload).collect())
+        Self(Fault::ALL.into())
     }
 
     /// Picks a random subset of the faults for one run.

@@ -47,13 +47,13 @@ pub(crate) fn run(
     check_final_state(world)?;
     world.check()?;
     // Each of these scenarios leaves the cluster unfit for another one.
-    match world.random.below(10) {
-        _ if world.faults.allows(Fault::Overload) => overload::run(world),
+    match world.random.below(12) {
         0 => join_during_fault::run(world),
         1 => voter_change::run(world),
         2 | 3 => slow_network::run(world),
         4 => slow_leader::run(world),
         5 | 6 => promotion::run(world),
+        7 | 8 => overload::run(world),
         _ => last_copy::run(world),
     }
 }

@@ -13,6 +13,7 @@ use super::settle::leader_of_full_voters;
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
 use crate::events::SimEvent;
+use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -32,7 +33,7 @@ const LIGHT_TIMEOUT: Duration = Duration::from_secs(5);
 type Write<R> = Pending<Committed<R>, ProposeError>;
 
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    if world.faults.data_loss.is_some() {
+    if !world.faults.allows(Fault::Overload) || world.faults.data_loss.is_some() {
         return Ok(());
     }
     world.environment = world.environment.with_room_for_bursts();
@@ -46,6 +47,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(follower) = world.other_member(leader) else {
         return Ok(());
     };
+    world.reach(Fault::Overload.name());
     if world.random.chance_permille(500) && is_replaceable(world, follower) {
         replace_member(world, leader, follower)
     } else {
