@@ -128,8 +128,9 @@ impl Hosts {
         let disk = self.get(id).hardware.disk.clone();
         let builder = self.builder(id).disk(disk.clone());
         let comparer = app.comparer(self.values.clone(), id);
-        let builder = self.attach(id, builder, Some(comparer), self.settings.has_frequent_snapshots);
-let replica = app.start(builder, Arc::new(disk))?;
+        let builder =
+            self.attach(id, builder, Some(comparer), self.settings.has_frequent_snapshots);
+        let replica = app.start(builder, Arc::new(disk))?;
         assert!(
             self.shared.is_listening(id) || replica.status().stopped.is_some(),
             "replica {id} does not use the simulated network; start it with the builder that \
