@@ -148,11 +148,22 @@ fn flooded_replicas_share_the_capacity_and_the_backlog() {
     run(&mut cluster, clients, 3);
     let [a, b, c, d] = clients;
     let [heavy @ .., light] = run(&mut cluster, [a, b, c, d, Client::light(4)], 13);
-    light.assert_served_within(3 * SECOND / 2);
+    light.assert_served_within(2 * SECOND);
     // The commands of the earlier runs take the first three seconds.
     for heavy in heavy {
         assert!(heavy.succeeded > 10 * CAPACITY / 6 && heavy.unknown == 0, "{heavy:?}");
     }
+}
+
+/// The light client needs 40% of the capacity, and starts after the flood.
+#[test]
+fn idle_replicas_do_not_reduce_a_share() {
+    let (mut cluster, leader, follower) = <Cluster>::start_with(7, |_| {});
+    cluster.set_command_cost(COST);
+    let light = Client { count: CAPACITY / 25, ..Client::light(follower) };
+    run(&mut cluster, [Client::heavy(leader)], 2);
+    let [_, light] = run(&mut cluster, [Client::heavy(leader), light], 10);
+    light.assert_served_within(2 * SECOND);
 }
 
 #[test]

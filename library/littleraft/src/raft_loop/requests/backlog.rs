@@ -1,8 +1,10 @@
 //! Limits this replica's commands, so that the unapplied entries of all replicas together take
 //! about one second to apply. Further commands wait here, before they enter the log.
 //!
-//! Each replica measures what its own commands cost the local state machine. It may send a command
-//! while the whole backlog is below [`TARGET`], or while its own part is below an equal share.
+//! Each replica measures what its own commands cost the local state machine, and counts its own
+//! part of the backlog twice. A replica with a larger part therefore stops first, so that the
+//! overloaded replicas converge on equal parts, and leave room for the others. Switches share their
+//! buffers in this way (dynamic thresholds).
 //!
 //! A cost is only known once a command has been applied, so a *window* also limits the number of
 //! unapplied commands. It starts small and grows as commands are applied, like TCP's slow start.
@@ -14,7 +16,7 @@ use littleraft_core::{Instant, Raft};
 
 use crate::raft_loop::shared_core::Core;
 
-/// The time in which the backlog of a cluster can be applied.
+/// The backlog of two overloaded replicas. One causes 0.75 times as much, and many up to 1.5 times.
 pub(super) const TARGET: Duration = Duration::from_secs(1);
 /// A command only enters a backlog that takes at most this fraction of its timeout.
 const TIMEOUT_SHARE: u32 = 5;
@@ -68,14 +70,14 @@ impl Backlog {
             && self.time(&core.raft, uncommitted) > next.max_backlog
     }
 
-    /// Estimates the time of the whole backlog, but at most as if each member had proposed as much
-    /// as this one.
+    /// Returns the weighted time of the backlog. Other entries may be much cheaper, so they count
+    /// at most as if each member had proposed as much as this one.
     fn time(&self, raft: &Raft, uncommitted: usize) -> Duration {
         let own = self.committed.len() + uncommitted;
         // Forwarded commands may not be in the local log yet.
         let last = raft.last().index.max(raft.commit_index() + uncommitted as u64);
         let all = (last - raft.last_applied()) as usize;
-        times(self.cost, all.min(own * raft.membership().members.len()))
+        times(self.cost, own + all.min(own * raft.membership().members.len())) / 3 * 2
     }
 
     pub(super) fn record_commit(&mut self, index: u64) {
