@@ -139,9 +139,14 @@ fn transfer_that_exceeds_the_limit_is_reported() {
     assert!(error.contains("`Config::catch_up_bytes`"), "{error}");
     assert_eq!(cluster.nodes[leader].count_warnings(&error), 1);
     assert_eq!(transfers(&cluster, leader), 1, "the first export should end before the next one");
-    catch_up(&mut cluster, follower, held);
-    cluster.advance(10 * TICK);
-    assert_eq!(cluster.nodes[leader].status().snapshot_error, None);
+    // Under steady writes, a distant follower never has all committed entries.
+    cluster.delay =
+        Box::new(move |message| 10 * TICK * u32::from(message.to.replica == id(follower)));
+    cluster.nodes[leader].tasks.release(held);
+    cluster.until(|cluster| {
+        cluster.propose(leader, "x").unwrap();
+        cluster.nodes[leader].status().snapshot_error.is_none()
+    });
 }
 
 #[test]
