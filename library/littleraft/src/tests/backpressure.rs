@@ -10,6 +10,7 @@ use crate::Pending;
 use crate::error::{ProposeError, ReadError, Unavailable};
 use crate::raw::RawStateMachine;
 use crate::request::{Committed, ProposeOptions};
+use crate::runtime::host::TaskKind;
 
 /// The time per entry of a slow state machine, and the resulting entries per second.
 const COST: Duration = Duration::from_millis(5);
@@ -192,8 +193,8 @@ fn capacity_grows_after_the_cost_drops() {
 fn window_of_an_earlier_burst_expires() {
     let (mut cluster, leader, follower) = Cluster::start();
     let proposals = burst(&mut cluster, leader, 4_000);
-    assert_all_succeed(&mut cluster, proposals);
-    cluster.advance(SECOND);
+    cluster.advance(SECOND / 2);
+    assert_eq!(outcomes(proposals).into_iter().find_map(Result::err), None);
     cluster.set_command_cost(COST);
     drop(burst(&mut cluster, leader, 4_000));
     let [light] = run(&mut cluster, [Client::light(follower)], 3);
@@ -226,6 +227,34 @@ fn bulk_import_over_a_long_link_runs_at_capacity() {
     let import = Client { node: follower, count: 10 * CAPACITY, interval: FOREVER, timeout };
     let [import] = run(&mut cluster, [import], 11);
     assert_eq!(import.succeeded, 10 * CAPACITY, "{import:?}");
+}
+
+#[test]
+fn commands_that_waited_for_an_import_fail_before_the_log() {
+    let (mut cluster, leader, _) = start_slow();
+    let import = Client { count: 1_000, interval: 5 * SECOND, timeout: FOREVER, node: leader };
+    let [_, light] = run(&mut cluster, [import, Client::light(leader)], 15);
+    assert!(light.busy > 0 && light.unknown == 0, "{light:?}");
+}
+
+#[test]
+fn commands_that_waited_for_the_window_fail_before_the_log() {
+    let (mut cluster, leader, _) = Cluster::start();
+    cluster.delay = Box::new(|_| 75 * TICK);
+    let burst = Client { count: 1_000, interval: FOREVER, timeout: SECOND / 2, node: leader };
+    let [burst] = run(&mut cluster, [burst], 1);
+    assert_eq!(burst.succeeded + burst.busy, 1_000, "{burst:?}");
+}
+
+#[test]
+fn commands_that_waited_for_a_disk_are_not_rejected() {
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    cluster.nodes[node].tasks.hold(TaskKind::Log);
+    let proposals = burst(&mut cluster, node, 1_000);
+    cluster.advance(SECOND);
+    cluster.nodes[node].tasks.release(TaskKind::Log);
+    cluster.nodes[node].advance(2 * SECOND);
+    assert_all_succeed(&mut cluster, proposals);
 }
 
 #[test]

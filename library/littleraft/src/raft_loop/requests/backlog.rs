@@ -20,14 +20,14 @@ use crate::raft_loop::shared_core::Core;
 pub(super) const TARGET: Duration = Duration::from_secs(1);
 /// A command only enters a backlog that takes at most this fraction of its timeout.
 const TIMEOUT_SHARE: u32 = 5;
-/// A command stops waiting when only this multiple of that backlog remains until its deadline, so
+/// A command is only sent if this multiple of its expected latency remains until its deadline, so
 /// that it is unlikely to time out with an unknown outcome.
 const MARGIN: u32 = 3;
+/// The limit on how much one commit raises the round trip, apart from doubling it.
+const ROUND_TRIP_STEP: Duration = Duration::from_millis(50);
 const WINDOW_MIN: usize = 8;
 /// The factor by which a full window grows when all its commands have been applied.
 const GROWTH: usize = 4;
-/// The time after which a mostly unused window shrinks, because the next burst may cost more.
-const UNUSED_MAX: Duration = Duration::from_secs(5);
 
 /// The time limits of a command.
 #[derive(Clone, Copy, Default)]
@@ -48,6 +48,8 @@ pub(super) struct Backlog {
     committed: VecDeque<u64>,
     /// The recent average of the time per command.
     cost: Duration,
+    /// The recent time from sending a command to its commit.
+    round_trip: Duration,
     window: usize,
     used_at: Instant,
 }
@@ -55,7 +57,13 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn new() -> Self {
         let committed = VecDeque::new();
-        Self { committed, cost: Duration::ZERO, window: WINDOW_MIN, used_at: Instant::ZERO }
+        Self {
+            committed,
+            cost: Duration::ZERO,
+            round_trip: Duration::ZERO,
+            window: WINDOW_MIN,
+            used_at: Instant::ZERO,
+        }
     }
 
     /// Returns whether the `next` command may follow the `uncommitted` ones that were sent.
@@ -64,10 +72,11 @@ impl Backlog {
             && self.time(raft, uncommitted) <= next.max_backlog
     }
 
-    /// Returns whether the `next` command has waited too long for the backlog to shrink.
+    /// Returns whether the `next` command has waited too long. A new command is never late.
     pub(super) fn is_late(&self, core: &Core, uncommitted: usize, next: TimeLimits) -> bool {
-        next.deadline - core.now.monotonic < MARGIN * next.max_backlog
-            && self.time(&core.raft, uncommitted) > next.max_backlog
+        let remaining = (next.deadline - core.now.monotonic) / MARGIN;
+        remaining < next.max_backlog
+            && remaining < self.round_trip.max(self.time(&core.raft, uncommitted))
     }
 
     /// Returns the weighted time of the backlog. Other entries may be much cheaper, so they count
@@ -82,6 +91,11 @@ impl Backlog {
 
     pub(super) fn record_commit(&mut self, index: u64) {
         self.committed.push_back(index);
+    }
+
+    /// The estimate rises gradually, because one outage does not predict the next round trip.
+    pub(super) fn record_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip.min(2 * self.round_trip + ROUND_TRIP_STEP);
     }
 
     /// Records that the entries up to `index` are applied, of which this replica's took `time`.
@@ -103,10 +117,12 @@ impl Backlog {
         self.window = self.window.min(affordable).max(WINDOW_MIN);
     }
 
-    /// Shrinks the window if it has been much larger than the number of pending commands.
-    pub(super) fn expire_window(&mut self, now: Instant, uncommitted: usize, unsent: usize) {
+    /// Shrinks the window if it has been mostly unused for an election timeout, which is several
+    /// round trips. The next burst may cost much more.
+    pub(super) fn expire_window(&mut self, core: &Core, uncommitted: usize, unsent: usize) {
+        let now = core.now.monotonic;
         let own = self.committed.len() + uncommitted;
-        if now >= self.used_at + UNUSED_MAX {
+        if now >= self.used_at + core.raft.election_timeout() {
             self.window = self.window.min(2 * own).max(WINDOW_MIN);
         }
         if own + unsent >= self.window / GROWTH {
