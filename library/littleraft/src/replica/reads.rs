@@ -24,10 +24,13 @@ pub struct StaleRead<T> {
     pub value: T,
     /// The applied index of the state machine at the time of the read.
     pub applied: u64,
-    /// The time since the replica was last in contact with the cluster, measured when the read
-    /// started. Writes that were acknowledged during this time may be missing. It is
-    /// [`Duration::MAX`] if there has been no contact since startup.
-    pub since_last_contact: Duration,
+    /// How long ago the state was last known to be up to date. Writes that were acknowledged during
+    /// this time may be missing. It is [`Duration::MAX`] if the replica has not caught up since it
+    /// started.
+    ///
+    /// The age does not include the delay of the leader's messages, or the time until a partitioned
+    /// leader steps down. Use [`Replica::read`] if you need a guarantee.
+    pub age: Duration,
 }
 
 impl<M: RawStateMachine> Replica<M> {
@@ -96,7 +99,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Reads the local state machine, which may be out of date. The read does not require a leader
-    /// and has no timeout. The result includes the applied index.
+    /// and has no timeout. The result includes the applied index and its age.
     ///
     /// While the log is being replayed after a restart, the state may be older than in earlier
     /// reads. To avoid this, complete one [`read`](Self::read) first.
@@ -107,21 +110,25 @@ impl<M: RawStateMachine> Replica<M> {
     /// # let replica = leader()?;
     /// let stale = replica.read_stale(|counter| counter.0).wait()?;
     /// println!("{} at index {}", stale.value, stale.applied);
-    /// println!("last contact with the cluster: {:?} ago", stale.since_last_contact);
+    /// println!("up to date as of {:?} ago", stale.age);
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Errors
+    /// Returns [`MachineBusy`](crate::error::Unavailable::MachineBusy) while applying is
+    /// [paused](crate::status::Status::apply_error), and an error if the replica is overloaded or
+    /// stopped.
     pub fn read_stale<T: Send + 'static>(
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<StaleRead<T>, ReadError> {
-        let since_last_contact = self.handle.status.since_last_contact();
-        let read = move |machine: &M, applied| StaleRead {
-            value: f(machine),
-            applied,
-            since_last_contact,
-        };
-        self.handle.requests.local(|responder| ApplyWork::Read(state_read(0, responder, read)))
+        let status = self.handle.status.clone();
+        let read =
+            move |machine: &M, applied| StaleRead { age: status.age(), value: f(machine), applied };
+        self.handle.requests.local(|responder| {
+            ApplyWork::Read(StateRead { is_stale: true, ..state_read(0, responder, read) })
+        })
     }
 
     /// Waits until the closure returns `Some` for the local state machine, and returns that value.
@@ -200,7 +207,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
+    /// Returns an error if the query exceeds 16 KiB, if the answer does not fit into a message
+    /// (16 MiB with TCP), and in the same cases as [`read`](Self::read).
     pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let query = query.into();
         if query.len() > QUERY_BYTES_MAX {
@@ -222,6 +230,7 @@ fn state_read<M, T: Send + 'static>(
     StateRead {
         index,
         ticket: Some(responder.ticket()),
+        is_stale: false,
         run: Box::new(|machine, applied| {
             if responder.is_awaited() {
                 // A panic in the caller's closure only fails this read.

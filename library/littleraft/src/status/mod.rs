@@ -2,6 +2,7 @@
 
 mod connections;
 pub(crate) mod event;
+mod freshness;
 mod latency;
 pub(crate) mod shared;
 mod types;

@@ -44,6 +44,7 @@ fn apply(queue: &Queue, batch: Apply) -> Pending<(), ProposeError> {
 fn read<T: Send + 'static>(queue: &Queue, read: fn(&Store, u64) -> T) -> Pending<T, ReadError> {
     let (responder, pending) = Responder::new();
     queue.send(ApplyWork::Read(StateRead {
+        is_stale: false,
         index: 0,
         ticket: Some(responder.ticket()),
         run: Box::new(move |store, applied| {

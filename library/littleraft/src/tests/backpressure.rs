@@ -110,6 +110,8 @@ fn run<M: Machine, const N: usize>(
                 let (start, done) = pending.pop_front().unwrap();
                 outcomes.record(done.wait(), now - start);
             }
+            let waited = pending.front().map_or(Duration::ZERO, |(start, _)| now - *start);
+            outcomes.max_latency = outcomes.max_latency.max(waited);
         }
         cluster.advance(TICK);
     }

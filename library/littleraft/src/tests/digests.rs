@@ -144,3 +144,29 @@ fn returning_member_triggers_a_digest_comparison() {
     cluster.advance(SECOND);
     assert!(cluster.nodes[follower].status().last_matching_digest > last);
 }
+
+#[test]
+fn digests_are_compared_once_there_are_any() {
+    /// Has no digest until its first command.
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Last(Option<u64>);
+
+    impl StateMachine for Last {
+        type Command = u64;
+        type Response = ();
+
+        fn apply(&mut self, value: u64, _: &Context) {
+            self.0 = Some(value);
+        }
+
+        fn digest(&self) -> Option<u64> {
+            self.0
+        }
+    }
+
+    let (mut cluster, leader, _) =
+        Cluster::<Last>::start_with(3, |settings| settings.config.digest_interval = INTERVAL);
+    assert_eq!(cluster.nodes[leader].status().last_index, 1, "nothing should be compared yet");
+    cluster.propose(leader, 7_u64).unwrap();
+    cluster.until(|cluster| cluster.nodes[leader].status().last_matching_digest > 0);
+}

@@ -1,10 +1,13 @@
 //! Linearizable reads, and reads at an index.
 
+use std::time::Duration;
+
 use littleraft_core::Index;
 use littleraft_core::message::Body;
 
 use super::fixture::{Cluster, Node, SECOND, TICK, heartbeat, id, outcome};
-use crate::error::Unavailable;
+use crate::error::{ReadError, Unavailable};
+use crate::runtime::host::TaskKind;
 
 /// A replica must not serve a read as soon as it has the read index. It must wait until its state
 /// machine has applied the entries up to that index.
@@ -69,4 +72,71 @@ fn stale_read_does_not_wake_the_raft_loop() {
     let mut node = <Node>::scripted(60 * SECOND);
     node.inspect(|_| ());
     assert_eq!(node.tasks.host.observed().steps, 0);
+}
+
+fn age(cluster: &mut Cluster, node: usize) -> Duration {
+    cluster.wait(cluster.nodes[node].replica.read_stale(|_| ())).unwrap().age
+}
+
+#[test]
+fn stale_read_ages_while_its_replica_lacks_entries() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    assert!([leader, follower].iter().all(|node| age(&mut cluster, *node) < SECOND / 5));
+    cluster.isolate(follower);
+    cluster.propose(leader, "x").unwrap();
+    cluster.advance(5 * SECOND);
+    cluster.drop_messages(move |message| match &message.body {
+        Body::AppendEntries(append) => !append.entries.is_empty(),
+        body => matches!(body, Body::Heartbeat(_)),
+    });
+    cluster.advance(5 * SECOND);
+    assert_eq!(age(&mut cluster, follower).as_secs(), 10);
+    cluster.heal();
+    cluster.advance(SECOND);
+    assert!(age(&mut cluster, follower) < SECOND / 5);
+}
+
+#[test]
+fn stale_read_has_no_age_before_the_first_snapshot() {
+    let (mut cluster, _, follower) = Cluster::start();
+    cluster.restart_after_compaction(follower);
+    cluster.nodes[follower].tasks.hold(TaskKind::ReceiveSnapshot);
+    cluster.advance(SECOND);
+    assert_eq!(age(&mut cluster, follower), Duration::MAX);
+}
+
+/// The commit index of a restarted cluster is too low until its leader has committed an entry.
+#[test]
+fn stale_read_has_no_age_under_a_leader_that_cannot_commit() {
+    let (mut cluster, leader, _) = Cluster::start();
+    cluster.propose(leader, "x").unwrap();
+    cluster.drop_messages(|message| matches!(message.body, Body::AppendEntriesReply(_)));
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.until(|cluster| cluster.nodes.iter().all(|node| node.status().leader.is_some()));
+    assert_eq!([0, 1, 2].map(|node| age(&mut cluster, node)), [Duration::MAX; 3]);
+}
+
+#[test]
+fn stale_read_has_a_bounded_age_on_a_replica_that_always_lags() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    cluster.delay = Box::new(move |message| match &message.body {
+        Body::AppendEntries(_) if message.to.replica == id(follower) => SECOND / 4,
+        _ => Duration::ZERO,
+    });
+    for _ in 0..1_000 {
+        cluster.propose(leader, "x").unwrap();
+    }
+    assert!(age(&mut cluster, follower) < SECOND);
+}
+
+#[test]
+fn oversized_answer_to_a_query_is_reported() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    for node in [leader, follower] {
+        let [fits, oversized] = [15 << 20, 16 << 20]
+            .map(|bytes| cluster.wait(cluster.nodes[node].replica.query_leader(bytes.to_string())));
+        assert_eq!(fits.map(|answer| answer.len()), Ok(15 << 20));
+        let error = oversized.map(drop).unwrap_err();
+        assert!(matches!(&error, ReadError::Invalid(text) if text.contains("16777216")), "{error}");
+    }
 }

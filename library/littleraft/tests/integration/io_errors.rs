@@ -154,6 +154,23 @@ fn failed_command_is_retried_without_repeating_others() {
 }
 
 #[test]
+fn requests_fail_with_the_cause_of_a_pause() {
+    let _time = VirtualTime::start();
+    let host = Host::default();
+    let dir = TempDir::new().unwrap();
+    let replica = host.start_sole_member(&dir);
+    count(&replica);
+    host.fault.set(Operation::Apply, ErrorKind::Other);
+    let _backlog = ["write"; 100].map(|command| replica.propose(command.into()));
+    await_pause(&replica);
+    assert_eq!(wait(replica.propose("more".into())), Err(Unavailable::ApplyPaused.into()));
+    let busy = Some(Unavailable::MachineBusy.into());
+    assert_eq!(wait(replica.read_stale(|_| ())).err(), busy);
+    assert_eq!(wait(replica.export_snapshot()).err(), busy);
+    stop([replica]);
+}
+
+#[test]
 fn commit_is_retried_on_a_full_disk() {
     let _time = VirtualTime::start();
     let host = Host::default();

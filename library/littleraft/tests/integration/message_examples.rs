@@ -224,6 +224,7 @@ fn rejections() -> Vec<Body> {
         Rejection::Witness,
         Rejection::PrefixInUse,
         Rejection::ApplyPaused,
+        Rejection::TooLarge(105),
     ];
     let rejections = others.into_iter().chain(errors.map(Rejection::Change));
     rejections.map(|rejection| Body::ForwardRejected(105, rejection)).collect()

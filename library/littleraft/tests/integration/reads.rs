@@ -73,7 +73,7 @@ fn any_replica_can_query_the_leader() {
 }
 
 #[test]
-fn stale_read_reports_time_since_last_contact() {
+fn stale_read_ages_without_contact() {
     let mut cluster = Journals::new(3);
     let leader = cluster.leader();
     let follower = cluster.follower();
@@ -90,13 +90,13 @@ fn stale_read_reports_time_since_last_contact() {
     let isolated = until_some("the follower is out of contact", || {
         let read = wait(cluster.at(follower).read_stale(|journal| journal.commands.len()));
         let read = read.expect("stale read should not need a quorum");
-        (read.since_last_contact > Duration::from_millis(300)).then_some(read)
+        (read.age > Duration::from_millis(300)).then_some(read)
     });
     assert_eq!(isolated.value, 1);
     cluster.kill(follower);
     cluster.start(follower);
     let restarted = wait(cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
-    assert_eq!(restarted.since_last_contact, Duration::MAX);
+    assert_eq!(restarted.age, Duration::MAX);
 }
 
 #[test]

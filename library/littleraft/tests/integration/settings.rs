@@ -1,22 +1,24 @@
 //! Settings whose effect no test of a feature observes through the builder.
 
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, Read};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use littleraft::Replica;
 use littleraft::config::Tls;
 use littleraft::disk::{Disk, MemoryDisk};
-use littleraft::error::Unavailable;
+use littleraft::error::{StartError, Unavailable};
 use littleraft::status::Event;
+use littleraft::transport::MemoryCluster;
 use littleraft_test_support::Authority;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::common::hosts::{Hosts, SHORT_TIMEOUT, await_voters, make_leader, propose};
 use crate::common::store::{Store, total};
-use crate::common::{Journals, stop, test_config, time, until, wait};
+use crate::common::{Journal, Journals, stop, test_config, time, until, wait};
 
 fn tls(dir: &TempDir) -> Tls {
     let authority = Authority::new(dir.path());
@@ -41,6 +43,50 @@ fn replicas_with_tls_connect_with_tls() {
     drop(listener);
     let _second = hosts.start(hosts.initial(2, 2).tls(tls));
     propose(&first, "encrypted");
+}
+
+#[test]
+fn settings_of_the_built_in_transport_are_rejected_with_another_one() {
+    let dir = TempDir::new().unwrap();
+    let builder = || {
+        let builder = Replica::builder(1).members([(1, "first")]).disk(MemoryDisk::new());
+        builder.cluster(MemoryCluster::new().link(1))
+    };
+    for (builder, name) in
+        [(builder().tls(tls(&dir)), "`tls`"), (builder().listen("a:1"), "`listen`")]
+    {
+        let error = builder.start(Journal::default).unwrap_err();
+        assert!(matches!(&error, StartError::Config(text) if text.contains(name)), "{error}");
+    }
+}
+
+/// The working directory may change while the replica runs.
+#[test]
+fn relative_directory_is_resolved_at_startup() {
+    let dir = TempDir::new_in(".").unwrap();
+    let relative = Path::new(dir.path().file_name().unwrap()).join("data");
+    let builder = Replica::<Store>::builder(1).members([(1, "first")]).data_dir(&relative);
+    let open = |dir: &Path| Err(io::Error::other(format!("absolute: {}", dir.is_absolute())));
+    let error = builder.cluster(MemoryCluster::new().link(1)).start_durable(open).unwrap_err();
+    assert!(error.to_string().contains("absolute: true"), "{error}");
+}
+
+#[test]
+fn handle_of_a_replica_that_fails_to_start_shows_the_error() {
+    let dir = TempDir::new().unwrap();
+    let builder =
+        Replica::<Store>::builder(1).members([(1, "first")]).data_dir(dir.path().join("a"));
+    let weak = builder.weak_replica();
+    let (sender, handles) = mpsc::channel();
+    let open = move |_: &Path| {
+        sender.send(weak.upgrade().unwrap()).unwrap();
+        Err(io::Error::other("the database is locked"))
+    };
+    builder.cluster(MemoryCluster::new().link(1)).start_durable(open).unwrap_err();
+    let replica = handles.recv().unwrap();
+    let reason = replica.status().stopped.expect("replica should have stopped");
+    assert!(reason.to_string().contains("the database is locked"), "{reason}");
+    assert_eq!(wait(replica.read(|_| ())), Err(Unavailable::Stopped.into()));
 }
 
 #[test]

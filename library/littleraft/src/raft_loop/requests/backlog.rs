@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use littleraft_core::{Instant, Raft};
+use littleraft_core::{Instant, Raft, State};
 
 use crate::raft_loop::shared_core::Core;
 
@@ -68,8 +68,10 @@ impl Backlog {
 
     /// Returns whether the `next` command may follow the `uncommitted` ones that were sent.
     pub(super) fn has_room(&self, raft: &Raft, uncommitted: usize, next: TimeLimits) -> bool {
-        self.committed.len() + uncommitted < self.window
-            && self.time(raft, uncommitted) <= next.max_backlog
+        // A leader with a fault rejects the command, and names the cause.
+        (raft.state() == State::Leader && !raft.is_eligible_to_lead())
+            || self.committed.len() + uncommitted < self.window
+                && self.time(raft, uncommitted) <= next.max_backlog
     }
 
     /// Returns whether the `next` command has waited too long. A new command is never late.

@@ -23,11 +23,17 @@ pub(crate) struct LeaderQueries {
     repeat_at: Option<Instant>,
     /// Limits the queries that wait for this replica's state machine.
     received: Arc<Limit>,
+    max_answer_bytes: usize,
 }
 
 impl LeaderQueries {
-    pub(crate) fn new() -> Self {
-        Self { sent: BTreeMap::new(), repeat_at: None, received: Limit::standard() }
+    pub(crate) fn new(max_answer_bytes: usize) -> Self {
+        Self {
+            sent: BTreeMap::new(),
+            repeat_at: None,
+            received: Limit::standard(),
+            max_answer_bytes,
+        }
     }
 
     pub(crate) fn send(
@@ -63,6 +69,16 @@ impl LeaderQueries {
         }
     }
 
+    pub(crate) fn handle_oversized(&mut self, number: u64, bytes: u64) {
+        if let Some((_, responder)) = self.sent.remove(&number) {
+            responder.send(Err(ReadError::Invalid(format!(
+                "the answer to the leader query is too large (limit: {} bytes, size: {bytes} \
+                 bytes); query it in parts",
+                self.max_answer_bytes
+            ))));
+        }
+    }
+
     pub(crate) fn forget_expired(&mut self) {
         self.sent.retain(|_, (_, responder)| !responder.ticket().is_over());
     }
@@ -74,12 +90,19 @@ impl LeaderQueries {
         reports: Sender<Report>,
     ) -> Option<StateRead<M>> {
         let permit = self.received.acquire(query.query.len())?;
+        let max_bytes = self.max_answer_bytes;
         Some(StateRead {
             index: query.index,
             ticket: None,
+            is_stale: false,
             run: Box::new(move |machine: &M, _| {
                 let answer = contain_panic("handle_query", || machine.handle_query(&query));
-                reports.send(Report::Raft(Input::QueryResponse(query, answer.ok())));
+                reports.send(match answer {
+                    Ok(answer) if answer.len() > max_bytes => {
+                        Report::Oversized(query, answer.len() as u64)
+                    }
+                    _ => Report::Raft(Input::QueryResponse(query, answer.ok())),
+                });
                 drop(permit);
                 None
             }),
