@@ -1,4 +1,4 @@
-//! Publishes a replica's admin port in its member metadata, as in `admin=7100`.
+//! Publishes a replica's admin port in the membership.
 
 use std::time::Duration;
 
@@ -9,14 +9,11 @@ use tokio::time::sleep;
 
 use crate::ready::read_barrier;
 
-/// The text that precedes the port in the metadata.
-const PREFIX: &str = "admin=";
 /// The backoff between attempts to announce a port.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Records the admin port of this replica in its [metadata](Member::metadata), and retries until
-/// that is committed or the replica has stopped. It does not keep the replica running while it
-/// waits. Any other metadata belongs to the application, and is left unchanged.
+/// Records the [admin port](Member::admin_port) of this replica, and retries until that is
+/// committed or the replica has stopped. It does not keep the replica running while it waits.
 pub(crate) async fn announce_port<M: RawStateMachine>(
     replica: impl Fn() -> Option<Replica<M>>,
     port: u16,
@@ -40,28 +37,19 @@ async fn try_announce<M: RawStateMachine>(
     }
     let status = replica()?.status();
     let own = status.members.iter().find(|own| own.id == status.id)?;
-    let announced = announced_port(own);
-    if announced == Some(port) {
-        return Some(());
-    }
-    if announced.is_none() && !own.metadata.is_empty() {
-        tracing::warn!("cannot announce the admin port, because the member has other metadata");
+    if own.admin_port == Some(port) {
         return Some(());
     }
     // The version prevents this change from overwriting a concurrent one.
-    let change = MemberChange::new().set_metadata(own.id, format!("{PREFIX}{port}"));
+    let change = MemberChange::new().set_admin_port(own.id, port);
     let changed = replica()?.change_members(change.if_version(status.members_version));
     changed.await.ok().map(drop)
 }
 
 /// Combines the host of a member's peer address with the admin port that it has announced.
 pub(crate) fn announced_address(member: &Member) -> Option<String> {
-    let port = announced_port(member)?;
+    let port = member.admin_port?;
     Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
-}
-
-fn announced_port(member: &Member) -> Option<u16> {
-    member.metadata.strip_prefix(PREFIX)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -70,7 +58,6 @@ mod tests {
 
     use futures_util::FutureExt;
     use littleraft::disk::MemoryDisk;
-    use littleraft::membership::MemberChange;
     use littleraft::transport::MemoryCluster;
 
     use super::{announce_port, announced_address};
@@ -78,7 +65,7 @@ mod tests {
     include!("../doc/counter.rs");
 
     #[tokio::test]
-    async fn announcement_replaces_a_port_but_not_application_metadata() {
+    async fn announcement_replaces_an_earlier_port() {
         let builder = Replica::builder(1).members([(1, "localhost:7001")]);
         let builder = builder.disk(MemoryDisk::new());
         let builder = builder.cluster(MemoryCluster::new().link(1));
@@ -90,12 +77,6 @@ mod tests {
         for port in [8080, 8081] {
             let address = announced_address(&announce(port).await);
             assert_eq!(address, Some(format!("localhost:{port}")));
-        }
-
-        for metadata in ["zone=west", r#"{"rack": 4}"#, "admin=1 primary"] {
-            let change = MemberChange::new().set_metadata(1, metadata);
-            replica.change_members(change).await.unwrap();
-            assert_eq!(announce(8080).await.metadata, metadata);
         }
     }
 

@@ -184,6 +184,9 @@ pub enum Change {
     /// Sets the timeouts of all replicas.
     #[n(7)]
     SetTiming(#[n(0)] Timing),
+    /// Changes a member's admin port.
+    #[n(8)]
+    SetAdminPort(#[n(0)] ReplicaId, #[n(1)] u16),
 }
 
 /// The state that a replica loads from storage at startup.

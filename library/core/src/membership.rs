@@ -141,6 +141,7 @@ impl Membership {
             }
             Change::SetPriority(id, priority) => self.member_mut(*id)?.priority = *priority,
             Change::SetMetadata(id, data) => self.member_mut(*id)?.metadata.clone_from(data),
+            Change::SetAdminPort(id, port) => self.member_mut(*id)?.admin_port = Some(*port),
             Change::Claim(id) => self.member_mut(id.replica)?.claim(id.directory_id),
             Change::SetTiming(timing) => {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;

@@ -121,7 +121,7 @@ impl Generator {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(8) {
+        match self.below(9) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
@@ -129,6 +129,7 @@ impl Generator {
             4 => Change::SetPriority(self.id(), self.number() as u32),
             5 => Change::Claim(self.member_id()),
             6 => Change::SetMetadata(self.id(), self.address()),
+            7 => Change::SetAdminPort(self.id(), self.number() as u16),
             _ => Change::SetTiming(self.timing()),
         }
     }
@@ -182,6 +183,7 @@ impl Generator {
             priority: self.number() as u32,
             witness: self.flag(),
             metadata: self.maybe(Self::address).unwrap_or_default(),
+            admin_port: self.maybe(Self::number).map(|number| number as u16),
         }
     }
 

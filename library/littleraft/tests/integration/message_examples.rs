@@ -46,6 +46,7 @@ fn members() -> Vec<Member> {
         replacement: Some(Replacement { directory_id: 22, is_promoted: true }),
         priority: 23,
         metadata: "24".into(),
+        admin_port: Some(7009),
         ..Member::voter(1, "one:7001")
     };
     let learner = Member {
@@ -181,6 +182,7 @@ fn requests() -> Vec<Body> {
         Change::Claim(MemberId::new(ID, 83)),
         Change::SetTiming(TIMING),
         Change::SetMetadata(ID, "84".into()),
+        Change::SetAdminPort(ID, 7010),
     ];
     let payload = changes.to_bytes();
     let proposal = Proposal {

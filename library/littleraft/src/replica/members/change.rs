@@ -157,6 +157,11 @@ impl MemberChange {
         self.with(Change::SetMetadata(id.into(), metadata.to_string()))
     }
 
+    /// Sets the [admin port](Member::admin_port) of a member, as `littleraft-admin` does.
+    pub fn set_admin_port(self, id: impl Into<ReplicaId>, port: u16) -> Self {
+        self.with(Change::SetAdminPort(id.into(), port))
+    }
+
     /// Sets the timeouts of all replicas, including those that are added later.
     pub(crate) fn set_timing(self, timing: Timing) -> Self {
         self.with(Change::SetTiming(timing))
