@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use littleraft::error::StorageError;
+use littleraft::error::{StartError, StorageError};
 use littleraft_core::{LogId, ReplicaId};
 use thiserror::Error;
 
@@ -58,6 +58,18 @@ pub enum RecoverError {
         /// Its data directory.
         dir: PathBuf,
     },
+    /// The log has been compacted, and the state that precedes it is missing or corrupt.
+    #[error(
+        "the log begins after {begins_at}, but the replica has no intact snapshot of that state; \
+         recover another replica, restore a backup, or specify its durable state machine"
+    )]
+    NoSnapshot {
+        /// The position after which the log begins.
+        begins_at: LogId,
+    },
+    /// The replica would refuse to start, for example because its state has diverged.
+    #[error("the replica could not start after a recovery: {0}")]
+    Blocked(StartError),
     /// The position of the state machine does not match the log.
     #[error(
         "the state machine is at {machine_at}, which does not match this replica's log (after \

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use littleraft::internal::{Host, RealHost, newest_membership, to_cluster_time};
+use littleraft::internal::{Host, RealHost, StopMarker, newest_membership, to_cluster_time};
 use littleraft::raw::DurableStateMachine;
 use littleraft_core::{
     Codec, Entry, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, Restored,
@@ -26,6 +26,8 @@ use crate::error::RecoverError;
 #[derive(Clone, Debug)]
 #[must_use = "this does nothing unless it is passed to `recover_cluster`"]
 pub struct Recovery {
+    /// Whether the survivor has a durable state machine, which may not need a snapshot.
+    is_durable: bool,
     machine_at: Option<LogId>,
     applied_index: u64,
     first_command: Option<Bytes>,
@@ -36,7 +38,13 @@ impl Recovery {
     /// Confirms that entries stored only on the lost members may be lost, and that uncommitted
     /// entries may be applied. Permanently stop all other members first.
     pub fn accept_data_loss() -> Self {
-        Self { machine_at: None, applied_index: 0, first_command: None, cluster_id: None }
+        Self {
+            is_durable: false,
+            machine_at: None,
+            applied_index: 0,
+            first_command: None,
+            cluster_id: None,
+        }
     }
 
     /// Checks the durable state machine of the survivor too. The recovery is rejected if the
@@ -45,6 +53,15 @@ impl Recovery {
     pub fn machine(mut self, machine: &impl DurableStateMachine) -> Self {
         self.machine_at = Some(machine.last_persisted().0);
         self.applied_index = machine.applied_index().unwrap_or(0);
+        self.is_durable = true;
+        self
+    }
+
+    /// Declares that the survivor has a durable state machine, which the caller cannot open. Unlike
+    /// with [`machine`](Self::machine), the recovery may then succeed although the replica cannot
+    /// start. Without either method, a compacted log requires an intact snapshot.
+    pub fn unchecked_machine(mut self) -> Self {
+        self.is_durable = true;
         self
     }
 
@@ -113,6 +130,20 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
     Ok(LockedDirectory::read(RecoveryEnv::real(), dir.as_ref())?.survivor)
 }
 
+/// Like [`inspect_cluster`], but also checks that [`recover_cluster`] would accept the replica.
+///
+/// # Errors
+///
+/// Returns the error with which [`recover_cluster`] would reject the replica.
+pub fn check_recovery(
+    dir: impl AsRef<Path>,
+    recovery: &Recovery,
+) -> Result<Survivor, RecoverError> {
+    let directory = LockedDirectory::read(RecoveryEnv::real(), dir.as_ref())?;
+    directory.check(recovery)?;
+    Ok(directory.survivor)
+}
+
 /// Recovers a cluster that has permanently lost its majority, by making the stopped replica in
 /// `dir` the only voter of a new cluster. Once the replica is running, add members as usual.
 ///
@@ -157,7 +188,8 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// # Errors
 ///
 /// Fails without changing anything if the directory contains no replica, or if the replica is
-/// running, has an empty or corrupt log, is not a member, or is already the only voter.
+/// running, has an empty or corrupt log, is not a member, or is already the only voter. It also
+/// fails if the replica could not start afterward, for example because its snapshots are corrupt.
 pub fn recover_cluster(
     dir: impl AsRef<Path>,
     recovery: &Recovery,
@@ -196,15 +228,10 @@ pub fn recover_cluster_in(
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
     let directory = LockedDirectory::read(env, dir)?;
-    let own = directory.own_member()?;
+    let own = directory.check(recovery)?;
     if directory.is_alone() {
         return directory.confirm_earlier_recovery(own);
     }
-    if directory.survivor.last.index == 0 {
-        // The replica has not even received the initial state.
-        return Err(RecoverError::NoReplica { dir: dir.into() });
-    }
-    directory.check_machine(recovery)?;
     directory.recover(own, recovery)
 }
 
@@ -254,6 +281,25 @@ impl LockedDirectory {
         Ok(Self { env, dir, log, restored, ahead, survivor })
     }
 
+    /// Checks that the replica can be recovered and can then start. Returns its new membership
+    /// entry.
+    fn check(&self, recovery: &Recovery) -> Result<Member, RecoverError> {
+        let own = self.own_member()?;
+        let dir = self.dir.clone();
+        let Survivor { cluster, membership, last, .. } = &self.survivor;
+        // Only a repeated recovery may find a sole voter.
+        if self.is_alone() && membership.settings_hash != recovered_hash(*cluster) {
+            return Err(RecoverError::Alone { replica: own.id, dir });
+        }
+        if last.index == 0 {
+            // The replica has not even received the initial state.
+            return Err(RecoverError::NoReplica { dir });
+        }
+        StopMarker { disk: self.env.disk.clone(), dir }.check().map_err(RecoverError::Blocked)?;
+        self.check_machine(recovery)?;
+        Ok(own)
+    }
+
     fn own_member(&self) -> Result<Member, RecoverError> {
         let id = self.survivor.replica;
         let membership = &self.survivor.membership;
@@ -279,21 +325,15 @@ impl LockedDirectory {
         voters.eq([self.log.identity().member_id()])
     }
 
-    /// Accepts a repeated recovery, and rejects the only voter of any other cluster.
+    /// Accepts a repeated recovery.
     fn confirm_earlier_recovery(self, member: Member) -> Result<Recovered, RecoverError> {
         let survivor = self.survivor;
-        let dir = self.dir;
-        if survivor.membership.settings_hash != recovered_hash(survivor.cluster) {
-            let replica = member.id;
-            return Err(RecoverError::Alone { replica, dir });
-        }
         // The earlier recovery may have been killed before it synced its append.
         self.log.open()?.checkpoint()?;
         Ok(Recovered { cluster: survivor.cluster, survivor, member })
     }
 
-    /// Checks that the state machine's position is consistent with the log, as startup would. This
-    /// runs before anything is modified.
+    /// Checks that the log continues from the state machine or from a snapshot, as startup would.
     fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
         let begins_at = self.restored.base.position;
         let is_in_log = |at: LogId| contains(&self.restored, at) || self.survivor.last == at;
@@ -307,7 +347,11 @@ impl LockedDirectory {
         };
         let applied = recovery.applied_index;
         let last = self.survivor.last;
+        let needs_snapshot = !recovery.is_durable && begins_at.index > 0;
         match recovery.machine_at {
+            None if needs_snapshot && !is_replaced(LogId::default()) => {
+                Err(RecoverError::NoSnapshot { begins_at })
+            }
             _ if applied > last.index => Err(RecoverError::StateMachineAhead { applied, last }),
             Some(at) if !is_in_log(at) && !is_replaced(at) => {
                 Err(RecoverError::StateMachineMismatch { machine_at: at, begins_at, last })

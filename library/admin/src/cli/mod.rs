@@ -73,7 +73,8 @@ pub enum Command {
 #[command(about = None, long_about = None)]
 #[non_exhaustive]
 pub enum ClusterCommand {
-    /// Print the status of each replica. Fails unless all replicas are healthy
+    /// Print the status of each replica. Fails unless all replicas are healthy. A digest mismatch
+    /// is only a warning
     Status(ClusterArgs),
     /// List or change the members of the cluster
     Member {
@@ -182,7 +183,7 @@ impl Command {
         match self {
             Self::Cluster(command) => command.run().await,
             Self::Restore(args) => args.run(),
-            Self::Recover(args) => args.run(|recovery, _| Ok(recovery)),
+            Self::Recover(args) => args.run(),
         }
     }
 
@@ -199,7 +200,7 @@ impl Command {
         match self {
             Self::Cluster(_) => self.run().await,
             Self::Restore(args) => args.run_durable(open),
-            Self::Recover(args) => args.run(|recovery, dir| Ok(recovery.machine(&open(dir)?))),
+            Self::Recover(args) => args.run_durable(open),
         }
     }
 }

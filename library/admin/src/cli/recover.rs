@@ -2,13 +2,13 @@
 //!
 //! Its texts are public for binaries that have a `recover` command of their own.
 
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use littleraft::membership::{Member, ReplicaId};
-use littleraft::raw::LogId;
-use littleraft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
-use littleraft_tools::{RecoverError, preserve_owner};
+use littleraft::raw::{DurableStateMachine, LogId};
+use littleraft_tools::preserve_owner;
+use littleraft_tools::recover::{Recovered, Recovery, Survivor, check_recovery, recover_cluster};
 use serde_json::json;
 
 use super::output::Output;
@@ -17,7 +17,8 @@ use super::{Error, STATE_DIR};
 /// How to grow a cluster from its only member.
 pub(super) const NEXT_STEPS: &str = "\
     1. Start this replica.\n\
-    2. Add the others with `member add`, and start them with empty data directories.\n\
+    2. Add the others with `member add`, or `member add --learner` for a read replica, and start \
+    them with empty data directories.\n\
     3. Give this replica `join` or the full member list, unless it already has one. If its \
     settings list only itself, it could found a second cluster after losing its volume.";
 
@@ -27,8 +28,7 @@ pub struct RecoverArgs {
     /// Data directory of a stopped member
     #[arg(long)]
     data_dir: PathBuf,
-    /// Directory of its durable state machine, if this binary can open one
-    /// [default: DATA_DIR/state]
+    /// Directory of its durable state machine, if it has one [default: DATA_DIR/state]
     #[arg(long)]
     state_dir: Option<PathBuf>,
     /// Perform the recovery instead of describing it. Entries that were stored only on the other
@@ -40,25 +40,48 @@ pub struct RecoverArgs {
 }
 
 impl RecoverArgs {
-    /// `add_state` passes the state machine in the given directory to the recovery.
-    pub(super) fn run(
+    /// Runs the command in a binary that cannot open a state machine. The survivor needs a
+    /// snapshot, unless its state directory has files.
+    pub(super) fn run(&self) -> Result<(), Error> {
+        let state_dir = self.state_dir();
+        let mut recovery = Recovery::accept_data_loss();
+        if fs::read_dir(&state_dir).is_ok_and(|mut files| files.next().is_some()) {
+            eprintln!(
+                "warning: the state in {} is not checked against the log; to check it, run this \
+                 command in the application's own binary",
+                state_dir.display()
+            );
+            recovery = recovery.unchecked_machine();
+        }
+        self.recover(recovery, Ok)
+    }
+
+    /// Opens the state machine only with `--accept-data-loss`, because that may modify its files.
+    pub(super) fn run_durable<M: DurableStateMachine>(
         &self,
-        add_state: impl FnOnce(Recovery, &Path) -> io::Result<Recovery>,
+        open: impl FnOnce(&Path) -> io::Result<M>,
+    ) -> Result<(), Error> {
+        let recovery = Recovery::accept_data_loss().unchecked_machine();
+        self.recover(recovery, |recovery| Ok(recovery.machine(&open(&self.state_dir())?)))
+    }
+
+    fn state_dir(&self) -> PathBuf {
+        self.state_dir.clone().unwrap_or(self.data_dir.join(STATE_DIR))
+    }
+
+    /// `add_state` passes the state machine to the recovery.
+    fn recover(
+        &self,
+        recovery: Recovery,
+        add_state: impl FnOnce(Recovery) -> io::Result<Recovery>,
     ) -> Result<(), Error> {
         let dir = &self.data_dir;
-        let survivor = inspect_cluster(dir)?;
-        if survivor.membership.is_witness(survivor.replica) {
-            let replica = survivor.replica;
-            let dir = dir.clone();
-            return Err(RecoverError::Witness { replica, dir }.into());
-        }
+        let survivor = check_recovery(dir, &recovery)?;
         let mut text = describe_survivor(&survivor, dir, |id| id.to_string());
         let mut cluster = survivor.cluster;
         if self.accept_data_loss {
-            let state_dir = self.state_dir.clone().unwrap_or(dir.join(STATE_DIR));
             let recovered = preserve_owner(dir, || {
-                let recovery = add_state(Recovery::accept_data_loss(), &state_dir)?;
-                Ok::<_, Error>(recover_cluster(dir, &recovery)?)
+                Ok::<_, Error>(recover_cluster(dir, &add_state(recovery)?)?)
             })?;
             text += &describe_recovery(&recovered);
             cluster = recovered.cluster;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use littleraft::Builder;
 use littleraft_admin::cli::Command;
+use littleraft_test_support::until;
 
 use crate::fixture::http::runtime;
 use crate::fixture::machines::{App, Counter, Store};
@@ -307,4 +308,67 @@ fn recover_changes_nothing_without_consent() {
     let recovered = hosts.run(accept).json();
     assert_ne!(recovered["cluster"], old);
     assert_eq!(recovered["is_recovered"], true);
+}
+
+/// Asserts that both forms of `recover` fail for replica 1, and change nothing.
+#[track_caller]
+fn assert_not_recovered(hosts: &Hosts, reason: &str) {
+    let before = contents(&hosts.path(""));
+    for flag in [" --accept-data-loss", ""] {
+        hosts.run(&format!("recover --data-dir 1/data{flag}")).assert_fails(reason);
+    }
+    assert!(contents(&hosts.path("")) == before);
+}
+
+/// Stops a cluster after replica 1 has compacted its log. Returns that replica's snapshot files.
+fn compact_and_stop<M: App>(hosts: &mut Hosts) -> Vec<PathBuf> {
+    hosts.config.retained_entries = Some(0);
+    hosts.config.snapshot_entries = 5;
+    let [first, _second] = hosts.cluster::<M, 2>();
+    until("the log is compacted", || {
+        first.add(1);
+        first.status().first_index > 1
+    });
+    // A synced write makes the compaction durable.
+    first.add(1);
+    drop(first);
+    contents(&hosts.path("1/data/snapshots")).into_keys().collect()
+}
+
+#[test]
+fn survivor_without_a_usable_snapshot_is_rejected_unchanged() {
+    let mut hosts = Hosts::new();
+    let snapshots = compact_and_stop::<Counter>(&mut hosts);
+    for path in &snapshots {
+        let mut bytes = fs::read(path).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    assert_not_recovered(&hosts, "no intact snapshot");
+    snapshots.iter().for_each(|path| fs::remove_file(path).unwrap());
+    assert_not_recovered(&hosts, "no intact snapshot");
+}
+
+#[test]
+fn durable_survivor_needs_its_state_or_a_snapshot() {
+    let mut hosts = Hosts::new();
+    let snapshots = compact_and_stop::<Store>(&mut hosts);
+    snapshots.iter().for_each(|path| fs::remove_file(path).unwrap());
+    fs::rename(hosts.path("1/data/state"), hosts.path("state")).unwrap();
+    assert_not_recovered(&hosts, "no intact snapshot");
+
+    let outcome = hosts.run("recover --data-dir 1/data --state-dir state --accept-data-loss");
+    assert_contains(&outcome.text(), "is the only member");
+    assert_contains(&outcome.stderr(), "is not checked");
+    let first = Node::<Store>::start(hosts.initial(1, 2).state_dir(hosts.path("state")));
+    assert_ne!(first.total(), 0);
+}
+
+#[test]
+fn survivor_that_refuses_to_start_is_rejected_unchanged() {
+    let hosts = Hosts::new();
+    drop(hosts.cluster::<Counter, 2>());
+    fs::write(hosts.path("1/data/diverged"), "7").unwrap();
+    let error = hosts.initial(1, 2).start(Counter::default).unwrap_err();
+    assert_not_recovered(&hosts, error.to_string().split(';').next().unwrap());
 }

@@ -16,12 +16,13 @@ const DUPLICATE: &str = "duplicate";
 const DIVERGED: &str = "diverged";
 
 /// The location of the file that records why a replica must not start again.
-pub(crate) struct StopMarker {
+pub struct StopMarker {
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// The data directory.
     pub dir: PathBuf,
 }
+littleraft_core::impl_debug!(StopMarker { dir });
 
 impl StopMarker {
     /// Writes the file, if `reason` requires an operator's decision.
@@ -36,8 +37,9 @@ impl StopMarker {
         }
     }
 
+    /// # Errors
     /// Fails if an earlier run has written the file, or may have.
-    pub(crate) fn check(&self) -> Result<(), StartError> {
+    pub fn check(&self) -> Result<(), StartError> {
         if let Some((index, marker)) = self.read_marker(DIVERGED)? {
             let reason = StopReason::Diverged { index };
             return Err(StartError::Blocked { reason, marker });

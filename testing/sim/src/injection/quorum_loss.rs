@@ -89,7 +89,8 @@ fn try_to_recover(world: &mut World<'_, impl Simulated>, id: u64) -> Result<u64,
         wall: system_time(world.now),
         random: world.random.next(),
     };
-    let recovery = Recovery::accept_data_loss();
+    // The state machine may be durable, and the restart checks it.
+    let recovery = Recovery::accept_data_loss().unchecked_machine();
     let recovered = recover_cluster_in(env, LOG_DIR.as_ref(), &recovery);
     recovered.map(|recovered| recovered.cluster).map_err(|error| error.to_string())
 }
