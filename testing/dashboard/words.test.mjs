@@ -24,3 +24,15 @@ test('every verdict has a sentence', () => {
     assert.match(languages.zh[verdict](health), /。$/);
   }
 });
+
+test('a fault of a state machine is shown, and the cluster is not called healthy', () => {
+  for (const kind of ['mismatch', 'outvoted', 'apply-paused', 'snapshot-failing']) {
+    const leader = { id: '1', name: '1', part: 'voter', state: 'leader', condition: 'runs', faults: [kind] };
+    for (const others of [[], [{ id: '2', part: 'voter', condition: 'unknown' }]]) {
+      const { verdict, problems } = healthOf({ replicas: [leader, ...others] });
+      assert.equal(levels[verdict], 'warn');
+      assert.deepEqual(problems.map(problem => problem.kind), [kind]);
+    }
+    assert.match(languages.en.problem[kind]('1'), /^Replica 1/);
+  }
+});

@@ -42,6 +42,9 @@ pub struct Replica {
     /// Whether the replica has sent no report of its own, so that its log is unknown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_inferred: bool,
+    /// The faults that the replica reports about its state machine.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<Fault>,
     /// The current term.
     pub term: u64,
     /// The ID of the current leader, if known.
@@ -111,6 +114,20 @@ pub enum Condition {
     CutOff,
     /// The process is not running.
     Down,
+}
+
+/// A fault of a running replica. It has no message, which may quote the application's data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Fault {
+    /// Its digest has differed from another replica's since startup.
+    Mismatch,
+    /// In the last mismatch, its digest differed from the majority's.
+    Outvoted,
+    /// An error has paused the application of entries.
+    ApplyPaused,
+    /// It cannot take a snapshot, or a follower cannot catch up from one.
+    SnapshotFailing,
 }
 
 /// The positions in a replica's log, with `applied <= committed` and `flushed <= written`.

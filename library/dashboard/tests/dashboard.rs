@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
+use littleraft::config::Config;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_dashboard::Dashboard;
@@ -30,6 +31,23 @@ impl StateMachine for Fragile {
     }
 }
 
+/// A state machine whose digest is given at startup.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Digest(u64);
+
+impl StateMachine for Digest {
+    type Command = ();
+    type Response = ();
+
+    fn apply(&mut self, (): (), _: &Context) {}
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.0)
+    }
+
+    fn restore(&mut self, _: Self) {}
+}
+
 struct Cluster {
     size: u64,
     transport: MemoryCluster,
@@ -41,7 +59,7 @@ impl Cluster {
         Self { size, transport: MemoryCluster::new(), dir: TempDir::new().unwrap() }
     }
 
-    fn builder(&self, id: u64) -> Builder<Fragile> {
+    fn builder<M: StateMachine>(&self, id: u64) -> Builder<M> {
         Replica::builder(id)
             .members((1..=self.size).map(|id| (id, id)))
             .cluster(self.transport.link(id))
@@ -125,6 +143,23 @@ fn joining_replica_is_shown_without_the_reason() {
     assert!(frames.any(|frame| shows(&frame, Condition::Joining) && !frame.events.is_empty()));
     let _second = cluster.builder(2).start(Fragile::default).unwrap();
     assert!(frames.any(|frame| shows(&frame, Condition::Runs)));
+}
+
+#[test]
+fn digest_mismatch_is_shown() {
+    let cluster = Cluster::new(3);
+    let mut config = Config::default();
+    config.digest_interval = Duration::from_millis(50);
+    let builder = |id| cluster.builder(id).config(config.clone());
+    let others = [1, 2].map(|id| builder(id).start(|| Digest(0)).unwrap());
+    let (builder, routes) = Dashboard::new().attach(builder(3));
+    let _third = builder.start(|| Digest(1)).unwrap();
+    let address = free_address();
+    spawn_server(routes, address);
+    assert!(get(address, "/frames", "localhost").1.any(|line| {
+        others[0].propose(()).wait().unwrap();
+        line.contains(r#""faults":["outvoted"]"#)
+    }));
 }
 
 #[test]

@@ -22,7 +22,9 @@ export function healthOf(frame) {
     leader: leader?.name,
     problems: problemsOf(frame, leader),
   };
-  return { ...health, verdict: verdictOf(health) };
+  const verdict = verdictOf(health);
+  const hasFaults = frame.replicas.some(replica => faultsOf(replica).length > 0);
+  return { ...health, verdict: hasFaults && levels[verdict] === 'good' ? 'faulty' : verdict };
 }
 
 function verdictOf({ all, up, needed, unknown, leader }) {
@@ -34,18 +36,21 @@ function verdictOf({ all, up, needed, unknown, leader }) {
 }
 
 /** The severity of each verdict. */
-export const levels = { empty: 'wait', following: 'good', notFollowing: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', healthy: 'good' };
+export const levels = { empty: 'wait', following: 'good', notFollowing: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', faulty: 'warn', healthy: 'good' };
 
 function problemsOf(frame, leader) {
   const members = frame.replicas.filter(({ part, condition }) => part !== 'none' && condition !== 'unknown');
-  return members.flatMap(replica => {
+  const replication = members.flatMap(replica => {
     if (replica.condition !== 'runs') return [{ replica, kind: replica.condition }];
     const follower = leader?.followers?.find(({ id }) => id === replica.id);
     if (follower?.gets_snapshot) return [{ replica, kind: 'snapshot' }];
     const behind = follower ? behindLeader(leader, follower) : 0;
     return behind >= LAG_THRESHOLD ? [{ replica, kind: 'behind', behind }] : [];
   });
+  return [...frame.replicas.flatMap(faultsOf), ...replication];
 }
+
+const faultsOf = replica => (replica.condition === 'runs' ? replica.faults ?? [] : []).map(kind => ({ replica, kind }));
 
 /** Returns the number of the leader's entries that are not yet durable on a follower. */
 export const behindLeader = (leader, follower) => Math.max(0, leader.log.written - follower.flushed);

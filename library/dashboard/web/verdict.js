@@ -27,7 +27,7 @@ export function Verdict({ health, lost, now }) {
         <div role="status"><h1>${sentence}</h1></div>
         ${lost && html`<p>${words.lostFor(long(now - lost, words.units))}</p>`}
         ${!lost && health.problems.length > 0 && html`
-          <ul>${health.problems.map(problem => html`<li key=${problem.replica.id}>${problemText(problem, words)}</li>`)}</ul>`}
+          <ul>${health.problems.map(problem => html`<li key="${problem.replica.id} ${problem.kind}">${problemText(problem, words)}</li>`)}</ul>`}
       </div>
     </div>`;
 }

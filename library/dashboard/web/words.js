@@ -30,6 +30,7 @@ const en = {
   notFollowing: () => 'This replica has no leader. To see the other replicas, merge their dashboards.',
   degraded: h => `${h.all - h.up} of ${h.all} ${is(h.all - h.up)} ${h.gone ? 'down' : 'unreachable'}: writes continue. `
     + (h.spare ? `The cluster tolerates ${h.spare} more ${failures(h.spare)}.` : 'Another failure will block writes.'),
+  faulty: h => `${subject(h.leader)} is the leader, but a replica reports a fault.`,
   lost: since => `No updates from the server since ${since}. Showing the last known state while reconnecting.`,
   lostFor: time => `Last update: ${time} ago.`,
   unreachable: 'Cannot reach the dashboard server. Retrying.',
@@ -42,6 +43,10 @@ const en = {
     down: (name, since) => `${subject(name)} has been down since ${since}.`,
     behind: (name, entries) => `${subject(name)} is ${entries} entries behind the leader.`,
     snapshot: name => `${subject(name)} is receiving a snapshot because the leader has compacted the entries it needs.`,
+    mismatch: name => `${subject(name)} has had a digest mismatch with another replica since it started. See its log.`,
+    outvoted: name => `${subject(name)} has had a digest mismatch with the majority. Unless an upgrade changed the digest, its state has diverged.`,
+    'apply-paused': name => `${subject(name)} cannot apply a command. See its log for the cause.`,
+    'snapshot-failing': name => `${subject(name)} cannot take a snapshot, or a follower cannot catch up from it. See its log for the cause.`,
   },
 
   majorityTitle: (all, spare) => (spare ? `Why ${all} replicas tolerate ${spare} ${failures(spare)}, but not ${spare + 1}` : `Why ${all === 1 ? 'one replica' : `${all} replicas`} cannot tolerate a failure`),
@@ -137,6 +142,7 @@ const zh = {
   following: h => `${fuben(h.leader)} 是领导者。要查看其他跟随者，请合并它们的仪表盘，或打开领导者的仪表盘。`,
   notFollowing: () => '这个副本没有领导者。要查看其他副本，请合并它们的仪表盘。',
   degraded: h => `${h.all} 个副本中有 ${h.all - h.up} 个${h.gone ? '停机' : '没有应答'}：写入照常。` + (h.spare ? `还可以再坏 ${h.spare} 个。` : '再坏一个，写入就会停止，直到它恢复。'),
+  faulty: h => `${fuben(h.leader)} 是领导者，但有副本报告了故障。`,
   lost: since => `从 ${since} 起没有服务器的消息。页面显示的是最后已知的情况，并在不断重试。`,
   lostFor: time => `已有 ${time}。`,
   unreachable: '本页面的服务器没有应答。页面会不断重试。',
@@ -149,6 +155,10 @@ const zh = {
     down: (name, since) => `${fuben(name)} 从 ${since} 起停机。`,
     behind: (name, entries) => `${fuben(name)} 比领导者落后 ${entries} 条日志。`,
     snapshot: name => `${fuben(name)} 正在接收快照：它缺少的日志，领导者已经没有了。`,
+    mismatch: name => `${fuben(name)} 启动以来，状态摘要曾与另一个副本不一致，详见它的运行日志。`,
+    outvoted: name => `${fuben(name)} 的状态摘要曾与多数副本不一致。除非升级改变了摘要算法，否则它的状态已经出现分歧。`,
+    'apply-paused': name => `${fuben(name)} 无法应用命令，原因见它的运行日志。`,
+    'snapshot-failing': name => `${fuben(name)} 无法生成快照，或有跟随者无法通过快照追上，原因见它的运行日志。`,
   },
 
   majorityTitle: (all, spare) => (spare ? `为什么 ${all} 个副本可以坏 ${spare} 个，不能坏 ${spare + 1} 个` : `为什么 ${all} 个副本一个也不能坏`),

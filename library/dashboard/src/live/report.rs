@@ -7,7 +7,7 @@ use littleraft::status::{Follower, State, Status};
 use serde::{Deserialize, Serialize};
 
 use super::clock::{millis, now};
-use crate::frame::{self, Condition, Log, MemberRole, PageEvent, Replica, Timer};
+use crate::frame::{self, Condition, Fault, Log, MemberRole, PageEvent, Replica, Timer};
 
 /// The state of one replica at one point in time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -63,6 +63,7 @@ fn replica(status: &Status) -> Replica {
             Some(_) => Condition::Joining,
             None => Condition::Runs,
         },
+        faults: faults(status),
         term: status.term,
         leader: status.leader.map(|leader| leader.to_string()),
         log: Log {
@@ -78,6 +79,15 @@ fn replica(status: &Status) -> Replica {
         followers: status.followers.iter().map(follower).collect(),
         ..Replica::default()
     }
+}
+
+fn faults(status: &Status) -> Vec<Fault> {
+    let mismatch = status
+        .digest_mismatch
+        .map(|mismatch| if mismatch.is_outvoted { Fault::Outvoted } else { Fault::Mismatch });
+    let apply = status.apply_error.as_ref().map(|_| Fault::ApplyPaused);
+    let snapshot = status.snapshot_error.as_ref().map(|_| Fault::SnapshotFailing);
+    [mismatch, apply, snapshot].into_iter().flatten().collect()
 }
 
 fn role(member: &Member) -> MemberRole {
