@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down; another failure may cause a loss of quorum"
       - alert: LittleRaftNotVoter
-        expr: little_raft_is_voter == 0
+        expr: little_raft_is_voter == 0 unless little_raft_is_read_replica == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -65,3 +65,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} started a repair of lost or corrupt data; check its log and its disk"
+      # Open connections survive the expiry, so the cluster would fail only at the next restart.
+      - alert: LittleRaftCertificateExpiring
+        expr: little_raft_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.name }} certificate of {{ $labels.instance }} expires within 30 days, or is unusable"

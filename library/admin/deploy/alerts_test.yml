@@ -13,6 +13,9 @@ tests:
       - {series: 'little_raft_proposals_total{job="a", instance="ok", outcome="succeeded"}', values: 0+99x120}
       - {series: 'little_raft_proposals_total{job="a", instance="ok", outcome="failed"}', values: 0+1x120}
       - {series: 'little_raft_last_repair_timestamp_seconds{job="a", instance="ok"}', values: 0x120}
+      - {series: 'little_raft_certificate_expiry_timestamp_seconds{job="a", instance="ok"}', values: 2678400x120}
+      - {series: 'little_raft_is_voter{job="a", instance="reader"}', values: 0x120}
+      - {series: 'little_raft_is_read_replica{job="a", instance="reader"}', values: 1x120}
       - {series: 'up{job="unrelated", instance="down"}', values: 0x120}
 
       - {series: 'up{job="b", instance="down"}', values: 1x9 0x110}
@@ -21,6 +24,9 @@ tests:
       - {series: 'little_raft_is_leader{job="b", instance="one"}', values: 1x120}
       - {series: 'little_raft_is_leader{job="b", instance="two"}', values: 1x120}
       - {series: 'little_raft_is_voter{job="b", instance="bad"}', values: 0x120}
+      - {series: 'little_raft_is_read_replica{job="b", instance="bad"}', values: 0x120}
+      - {series: 'little_raft_certificate_expiry_timestamp_seconds{job="b", instance="bad"}', values: 2505600x120}
+      - {series: 'little_raft_certificate_expiry_timestamp_seconds{job="b", instance="unreadable"}', values: 0x120}
       - {series: 'little_raft_elections_total{job="b", instance="bad", cause="timeout"}', values: 0+1x120}
       - {series: 'little_raft_fsync_duration_seconds_bucket{job="b", instance="bad", le="0.1024"}', values: 0x120}
       - {series: 'little_raft_fsync_duration_seconds_bucket{job="b", instance="bad", le="+Inf"}', values: 0+9x120}
@@ -45,3 +51,5 @@ tests:
           - {labels: '{alertname="LittleRaftStateMachineFailing", job="b", instance="full"}', value: 1}
           - {labels: '{alertname="LittleRaftDivergence", job="b", instance="bad"}', value: 1}
           - {labels: '{alertname="LittleRaftRepair", job="b", instance="bad"}', value: 1}
+          - {labels: '{alertname="LittleRaftCertificateExpiring", job="b", instance="bad"}', value: 1}
+          - {labels: '{alertname="LittleRaftCertificateExpiring", job="b", instance="unreadable"}', value: 1}

@@ -53,8 +53,6 @@ impl Http {
         path: &str,
         body: Option<String>,
     ) -> Result<Body, RequestError> {
-        // The settings decide whether TLS is used, so a scheme is ignored.
-        let endpoint = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
         let (address, prefix) = endpoint.split_at(endpoint.find('/').unwrap_or(endpoint.len()));
         let path = format!("{}{path}", prefix.trim_end_matches('/'));
         let mut request = Request::get(path).header(HOST, address);

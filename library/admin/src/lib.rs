@@ -32,6 +32,7 @@ mod announce;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod endpoint;
+mod expiry;
 mod http;
 mod metrics;
 mod protocol;
@@ -43,6 +44,7 @@ mod tokens;
 pub use prometheus;
 
 pub use self::endpoint::{Admin, ServeError};
+pub use self::expiry::register_certificate_metric;
 pub use self::http::RequestError;
 pub use self::metrics::register_metrics;
 pub use self::shutdown::{shutdown_signal, step_down};

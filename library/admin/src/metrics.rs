@@ -14,11 +14,16 @@ use prometheus::{
     exponential_buckets,
 };
 
+use crate::ready::is_read_replica;
+
 /// The name, the description and the value of each gauge that is derived from the status.
 const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
     ("has_leader", "Whether a leader is known.", |status| status.leader.is_some().into()),
     ("is_leader", "Whether this is the leader.", |status| (status.state == State::Leader).into()),
     ("is_voter", "Whether this is a voter.", |status| status.is_voter.into()),
+    ("is_read_replica", "Whether this is a learner that awaits no promotion.", |status| {
+        is_read_replica(status, status.id).into()
+    }),
     ("term", "Current term.", |status| status.term as f64),
     ("committed_index", "Last committed index.", |status| status.committed as f64),
     ("applied_index", "Last applied index.", |status| status.applied as f64),
@@ -71,7 +76,7 @@ pub fn register_metrics<M: RawStateMachine>(
     Ok(builder.observer(move |event| events.observe(event)))
 }
 
-fn options(name: &str, help: &str) -> Opts {
+pub(crate) fn options(name: &str, help: &str) -> Opts {
     Opts::new(name, help).namespace("little_raft")
 }
 

@@ -8,7 +8,7 @@ use littleraft::membership::{Member, ReplicaId};
 use littleraft::status::Status;
 use serde::{Deserialize, Serialize};
 
-use crate::ready::NotReady;
+use crate::ready::{NotReady, check_role};
 
 /// The timeout of a change, after which its outcome is reported as unknown.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,6 +23,9 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
     Add { id: u64, address: String },
+    AddLearner { id: u64, address: String },
+    Promote { id: u64 },
+    Demote { id: u64 },
     Replace { old: u64, id: u64, address: String },
     Remove { id: u64 },
     Update { id: u64, address: String },
@@ -46,6 +49,9 @@ pub(crate) struct Report {
     pub timing: Timing,
     /// The reason why the replica is unhealthy, if it is.
     pub problem: Option<String>,
+    /// The last digest mismatch. It is not a `problem`, because an upgrade that changes the digest
+    /// causes mismatches until all replicas have been restarted.
+    pub warning: Option<String>,
 }
 
 impl Report {
@@ -62,6 +68,7 @@ impl Report {
             moved: status.moved.clone(),
             timing: status.cluster_timing.unwrap_or(status.timing),
             problem: problem(status),
+            warning: status.digest_mismatch.map(|mismatch| mismatch.to_string()),
         }
     }
 }
@@ -76,12 +83,10 @@ fn problem(status: &Status) -> Option<String> {
         Some(format!("repairing: {}", repair.cause))
     } else if let Some(error) = &status.snapshot_error {
         Some(format!("snapshots fail: {error}"))
-    } else if let Some(mismatch) = status.digest_mismatch.filter(|found| found.is_outvoted) {
-        Some(mismatch.to_string())
     } else if let Some(address) = status.moved.get(&status.id) {
         Some(describe_move(status.id, address))
-    } else if !status.is_voter {
-        Some("not a voter yet".into())
+    } else if let Err(reason) = check_role(status) {
+        Some(reason.into())
     } else {
         status.leader.is_none().then(|| "no leader".into())
     }

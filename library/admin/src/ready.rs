@@ -1,10 +1,11 @@
 //! Readiness probes. A replica is ready only if it can currently serve a read, which requires more
-//! than having a leader, and if it is a voter, so that another replica can be taken down.
+//! than having a leader, and if it has its final role, so that another replica can be taken down.
 
 use std::time::Duration;
 
 use littleraft::Replica;
 use littleraft::error::{ReadError, Unavailable};
+use littleraft::membership::{ReplicaId, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use thiserror::Error;
@@ -42,6 +43,23 @@ impl NotReady {
     }
 }
 
+/// Returns whether member `id` is a learner that awaits neither a promotion nor a new data
+/// directory.
+pub(crate) fn is_read_replica(status: &Status, id: ReplicaId) -> bool {
+    status.members.iter().any(|member| {
+        member.id == id
+            && [member.role, member.next_role] == [Some(Role::Learner); 2]
+            && !member.promote_when_caught_up
+            && member.replacement.is_none()
+    })
+}
+
+/// Returns the reason if the replica is neither a voter nor a read replica.
+pub(crate) fn check_role(status: &Status) -> Result<(), &'static str> {
+    let has_role = status.is_voter || is_read_replica(status, status.id);
+    if has_role { Ok(()) } else { Err("catching up, or waiting for a change of its role") }
+}
+
 /// Completes a linearizable read, without keeping the replica running. A witness serves no reads,
 /// so it only needs a leader.
 pub(crate) fn read_barrier<M: RawStateMachine>(
@@ -58,7 +76,7 @@ pub(crate) fn read_barrier<M: RawStateMachine>(
     }
 }
 
-/// Retries a read until it succeeds and the replica is a voter, for at most two seconds. Fails at
+/// Retries a read until it succeeds and the replica has its role, for at most two seconds. Fails at
 /// once if the replica is starting, waiting for its peers or shutting down.
 pub(crate) async fn probe_readiness<M: RawStateMachine>(
     replica: &Replica<M>,
@@ -69,8 +87,11 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let reason = match timeout_at(deadline, read_barrier(replica)).await {
-            Ok(Ok(())) if replica.status().is_voter => return Ok(()),
-            Ok(Ok(())) => "the replica is not a voter yet".to_owned(),
+            // The role is checked after the read, because a lagging replica has an old membership.
+            Ok(Ok(())) => match check_role(&replica.status()) {
+                Ok(()) => return Ok(()),
+                Err(reason) => reason.to_owned(),
+            },
             Ok(Err(error)) => error.to_string(),
             Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
         };
@@ -79,5 +100,37 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
             return Err(NotReady(reason));
         }
         sleep_until(retry_at).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use littleraft::disk::MemoryDisk;
+    use littleraft::membership::{Member, Replacement, Role};
+    use littleraft::transport::MemoryCluster;
+
+    use super::check_role;
+
+    include!("../doc/counter.rs");
+
+    #[test]
+    fn learner_has_its_role_unless_a_change_is_pending() {
+        let builder = Replica::builder(1).members([(1, "one"), (2, "two")]);
+        let builder = builder.disk(MemoryDisk::new()).cluster(MemoryCluster::new().link(1));
+        let mut status = builder.start(Counter::default).unwrap().status();
+        let mut has_role = |change: fn(&mut Member)| {
+            let role = Some(Role::Learner);
+            let mut own = Member { role, next_role: role, ..Member::voter(1, "one") };
+            change(&mut own);
+            status.members = [own].into();
+            check_role(&status).is_ok()
+        };
+        assert!(has_role(|_| {}));
+        assert!(!has_role(|own| own.promote_when_caught_up = true));
+        assert!(!has_role(|own| own.next_role = Some(Role::Voter)));
+        assert!(!has_role(|own| own.next_role = None));
+        assert!(!has_role(|own| {
+            own.replacement = Some(Replacement { directory_id: 1, is_promoted: false });
+        }));
     }
 }

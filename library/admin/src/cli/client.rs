@@ -1,5 +1,6 @@
 //! The connection from a command to the admin endpoints of its cluster.
 
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -26,11 +27,11 @@ const BACKOFF: Duration = Duration::from_millis(100);
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Target {
     /// Admin addresses of one or more replicas. Append the path of an endpoint that is nested in a
-    /// router
+    /// router. The scheme https:// is optional, and requires the TLS flags
     #[arg(long, global = true, env = "LITTLE_RAFT_ENDPOINTS")]
     #[arg(value_name = "HOST:PORT", value_delimiter = ',')]
     endpoints: Vec<String>,
-    /// File whose first line is the replicas' admin token
+    /// File with the replicas' admin token. If it has several, the first one is used
     #[arg(long, global = true, env = "LITTLE_RAFT_ADMIN_TOKEN_FILE")]
     admin_token_file: Option<PathBuf>,
     #[command(flatten)]
@@ -68,17 +69,18 @@ impl Target {
     /// A wrong address or credential is thus reported without retries.
     ///
     /// # Errors
-    /// Returns an error if the token cannot be read, if no endpoint returns its status, or if the
-    /// endpoints belong to different clusters.
+    /// Returns an error if the token cannot be read, if a scheme contradicts the flags, if no
+    /// endpoint returns its status, or if the endpoints belong to different clusters.
     pub(super) async fn connect(&self) -> Result<Client, Error> {
         let token = match &self.admin_token_file {
             Some(path) => read_tokens(path)?.into_iter().next(),
             None => None,
         };
         let tls = self.tls.tls();
+        let addresses = self.endpoints.iter().map(|url| strip_scheme(url, tls.is_some()));
+        let addresses: Vec<&str> = addresses.collect::<io::Result<_>>()?;
         let http = Http { tls, token };
-        let addresses = self.endpoints.iter();
-        let probes = addresses.map(|address| Endpoint::probe(&http, address));
+        let probes = addresses.iter().map(|address| Endpoint::probe(&http, address));
         let mut endpoints = Vec::new();
         let mut errors = Vec::new();
         for probed in join_all(probes).await {
@@ -99,6 +101,23 @@ impl Target {
             _ => Ok(Client { http, endpoints }),
         }
     }
+}
+
+/// Returns an endpoint without its scheme. The flags select TLS for all connections, including
+/// those to announced ports, so a scheme must agree with them.
+fn strip_scheme(endpoint: &str, has_tls: bool) -> io::Result<&str> {
+    let Some((scheme, address)) = endpoint.split_once("://") else {
+        return Ok(endpoint);
+    };
+    let problem = match (scheme.to_ascii_lowercase().as_str(), has_tls) {
+        ("https", true) | ("http", false) => return Ok(address),
+        ("https", false) => {
+            "requires TLS; set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
+        }
+        ("http", true) => "contradicts the TLS flags; use https://, or omit the scheme",
+        _ => "has an unknown scheme; use http:// or https://, or omit it",
+    };
+    Err(io::Error::new(io::ErrorKind::InvalidInput, format!("the endpoint {endpoint} {problem}")))
 }
 
 /// Fails if the endpoints belong to several running clusters, because a command could otherwise
@@ -150,7 +169,7 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Error> {
-        let body = serde_json::to_string(body).map_err(std::io::Error::from)?;
+        let body = serde_json::to_string(body).map_err(io::Error::from)?;
         let request = async { parse(self.open(path, Some(body)).await?).await };
         match request.await {
             Err(RequestError::Lost(reason)) => Err(Error::Unknown(reason)),

@@ -15,7 +15,24 @@ pub enum MemberCommand {
     /// List the members
     List,
     /// Add a replica before it is started. It becomes a voter once it has caught up
-    Add(MemberArg),
+    Add {
+        /// The new replica.
+        #[command(flatten)]
+        new: MemberArg,
+        /// Keep it as a read replica, which receives the log but does not vote
+        #[arg(long)]
+        learner: bool,
+    },
+    /// Make a learner a voter, if it catches up within 30 seconds
+    Promote {
+        /// ID of the replica
+        id: u64,
+    },
+    /// Make a voter a read replica
+    Demote {
+        /// ID of the replica
+        id: u64,
+    },
     /// Remove a replica permanently, which also stops it
     Remove {
         /// ID of the replica
@@ -74,7 +91,9 @@ impl MemberCommand {
         let rows: Vec<Value> = members.iter().map(describe).collect();
         let text = match self {
             Self::List => table(&["id", "address", "role", "priority"], &rows),
-            Self::Add(new) => new.next_step(&members, None),
+            Self::Add { new, .. } => new.next_step(&members, None),
+            Self::Promote { id } => format!("replica {id} is a voter"),
+            Self::Demote { id } => format!("replica {id} is a learner"),
             Self::Remove { id } => format!("removed replica {id}"),
             Self::Replace { old, new } => format!(
                 "{}\nReplica {old} is removed once the new one has caught up.",
@@ -94,7 +113,16 @@ impl MemberCommand {
     fn into_change(self) -> Option<Change> {
         Some(match self {
             Self::List => return None,
-            Self::Add(MemberArg { member: (id, address) }) => Change::Add { id, address },
+            Self::Add { new, learner } => {
+                let (id, address) = new.member;
+                if learner {
+                    Change::AddLearner { id, address }
+                } else {
+                    Change::Add { id, address }
+                }
+            }
+            Self::Promote { id } => Change::Promote { id },
+            Self::Demote { id } => Change::Demote { id },
             Self::Remove { id } => Change::Remove { id },
             Self::Replace { old, new } => {
                 let (id, address) = new.member;

@@ -19,7 +19,10 @@ pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> 
         // A replica that is starting or joining may have no members yet.
         rows.push(json!({"id": report.id, "health": report.problem}));
     }
-    let columns = ["id", "address", "role", "term", "committed", "applied", "health"];
+    let mut columns = vec!["id", "address", "role", "term", "committed", "applied", "health"];
+    if rows.iter().any(|row| row["warning"].is_string()) {
+        columns.push("warning");
+    }
     let cluster = report.cluster.map(|id| format!("{id:x}"));
     let json = json!({"cluster": cluster, "members": rows});
     output.print(json, table(&columns, &rows))?;
@@ -43,6 +46,7 @@ async fn row(client: &Client, member: &Member) -> Value {
             row["committed"] = report.committed.into();
             row["applied"] = report.applied.into();
             row["health"] = report.problem.as_deref().unwrap_or(HEALTHY).into();
+            row["warning"] = report.warning.as_deref().into();
         }
         Err(reason) => {
             // The admin port was tried on the recorded host, which the member may have left.

@@ -17,7 +17,7 @@ use littleraft::request::WeakReplica;
 use tokio::time::timeout;
 
 use crate::protocol::{CHANGE_TIMEOUT, Change, Report};
-use crate::ready::read_barrier;
+use crate::ready::{is_read_replica, read_barrier};
 use crate::timing::check_cluster_timing;
 
 /// The timeout of the read in `/status`. It is well below the command-line tool's own timeout.
@@ -94,7 +94,10 @@ async fn status<M: RawStateMachine>(State(replica): State<WeakReplica<M>>) -> Ap
     let mut report = Report::new(&upgrade(&replica)?.status());
     if report.problem.is_none() {
         let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&upgrade(&replica)?));
-        if !matches!(barrier.await, Ok(Ok(()))) {
+        if matches!(barrier.await, Ok(Ok(()))) {
+            // The replica may have received a newer membership while it was catching up.
+            report = Report::new(&upgrade(&replica)?.status());
+        } else {
             report.problem = Some("cannot serve a read: lagging, or without a quorum".into());
         }
     }
@@ -114,16 +117,33 @@ async fn change_members<M: RawStateMachine>(
     State(replica): State<WeakReplica<M>>,
     Json(change): Json<Change>,
 ) -> ApiResult<Vec<Member>> {
-    let change = match change {
-        Change::Add { id, address } => MemberChange::new().add(id, address),
-        Change::Replace { old, id, address } => MemberChange::new().replace(old, id, address),
-        Change::Remove { id } => MemberChange::new().remove(id),
-        Change::Update { id, address } => MemberChange::new().set_address(id, address),
-        Change::SetPriority { id, priority } => MemberChange::new().set_priority(id, priority),
-    };
-    let change = change.no_wait_for_promotion().timeout(CHANGE_TIMEOUT);
-    let changed = upgrade(&replica)?.change_members(change);
+    if let Change::Replace { old, .. } = change
+        && is_read_replica(&upgrade(&replica)?.status(), ReplicaId(old))
+    {
+        return Err(ApiError::failed(format!(
+            "replica {old} is a read replica, and its replacement would be a voter; use \
+             `member add --learner` and `member remove`"
+        )));
+    }
+    let changed = upgrade(&replica)?.change_members(member_change(change));
     Ok(Json(changed.await?.members))
+}
+
+fn member_change(change: Change) -> MemberChange {
+    let empty = MemberChange::new().timeout(CHANGE_TIMEOUT);
+    // The operator starts a new replica only after the change.
+    match change {
+        Change::Add { id, address } => empty.add(id, address).no_wait_for_promotion(),
+        Change::AddLearner { id, address } => empty.add_learner(id, address),
+        Change::Promote { id } => empty.promote(id),
+        Change::Demote { id } => empty.demote(id),
+        Change::Replace { old, id, address } => {
+            empty.replace(old, id, address).no_wait_for_promotion()
+        }
+        Change::Remove { id } => empty.remove(id),
+        Change::Update { id, address } => empty.set_address(id, address),
+        Change::SetPriority { id, priority } => empty.set_priority(id, priority),
+    }
 }
 
 async fn move_leader<M: RawStateMachine>(

@@ -23,8 +23,9 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::api::ApiError;
-use self::server::Server;
+use self::server::{Server, prioritize};
 use crate::announce::announce_port;
+use crate::expiry::register_certificate_metric;
 use crate::http::Http;
 use crate::metrics::register_metrics;
 use crate::protocol::RESPONSE_TIMEOUT;
@@ -36,13 +37,15 @@ const BODY_BYTES_MAX: usize = 16 << 10;
 /// | Route | Credentials | Response |
 /// |---|---|---|
 /// | `/health` | no | 200 until the replica has stopped, even while it joins or repairs |
-/// | `/ready` | no | 200 if the replica is a voter and can serve a read, or 503 with the reason |
+/// | `/ready` | no | 200 if the replica can serve a read, or 503 with the reason |
 /// | `/metrics` | no | Prometheus metrics |
 /// | `/dashboard` | yes | The dashboard. A browser's password is the token, with any user name. |
 /// | `/backup` | yes | A [backup](littleraft_tools::backup) |
 /// | `/status`, `/members`, `/leader`, `/timing` | yes | The API of the command-line tool |
 ///
-/// A witness serves no reads, so it is ready if it is a voter and has a leader.
+/// The read is linearizable, so a lagging replica is not ready. Neither is a learner that awaits
+/// its promotion, nor a member that is still replacing a lost disk. A witness serves no reads, so
+/// it needs only a leader.
 ///
 /// The endpoint requires [`tokens`](Self::tokens), [`tls`](Self::tls) or both, unless you
 /// [opt out](Self::allow_unauthenticated). A request body is limited to 16 KiB, and a response
@@ -50,7 +53,8 @@ const BODY_BYTES_MAX: usize = 16 << 10;
 #[derive(Default)]
 #[must_use = "an endpoint does nothing until `serve` or `attach` is called"]
 pub struct Admin {
-    tokens: Vec<String>,
+    /// `None` unless the application has requested tokens.
+    tokens: Option<Vec<String>>,
     tls: Option<Tls>,
     allows_unauthenticated: bool,
     registry: Registry,
@@ -60,9 +64,12 @@ pub struct Admin {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// Anyone could change the cluster and read its data.
-    #[error("the admin endpoint has no credentials; set `tokens`, or `tls` for its own port")]
+    /// Anyone could change the cluster and read its data, or all given tokens are empty.
+    #[error("the admin endpoint has no credentials; set nonempty `tokens`, or only `tls`")]
     NoCredentials,
+    /// [`Admin::tls`] was combined with [`Admin::attach`].
+    #[error("a router cannot apply `tls`; use `serve`, or enable TLS in your own server")]
+    TlsInRouter,
     /// The registry already has the metrics of a replica.
     #[error("cannot register the replica's metrics: {0}")]
     Metrics(#[from] prometheus::Error),
@@ -88,17 +95,31 @@ impl Admin {
     }
 
     /// Requires one of these bearer tokens. All replicas must accept the first one, with which this
-    /// replica reads their dashboards. Empty tokens are ignored. Without [`tls`](Self::tls), tokens
-    /// and backups are sent unencrypted.
+    /// replica reads their dashboards. Empty tokens are skipped, and the endpoint refuses to start
+    /// if none remains. Without [`tls`](Self::tls), tokens and backups are sent unencrypted, even
+    /// if the peer connections use TLS.
     pub fn tokens(mut self, tokens: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.tokens.extend(tokens.into_iter().map(Into::into));
-        self.tokens.retain(|token| !token.is_empty());
+        let tokens = tokens.into_iter().map(Into::into).filter(|token: &String| !token.is_empty());
+        self.tokens.get_or_insert_default().extend(tokens);
         self
     }
 
     /// Requires TLS on the endpoint's [own port](Self::serve), and a client certificate unless both
     /// `tls` allows anonymous clients and there are [`tokens`](Self::tokens). The same port still
     /// serves `/health`, `/ready` and `/metrics` without TLS, because probes have no certificate.
+    /// The metrics include the [expiry](crate::register_certificate_metric) of the certificate.
+    ///
+    /// ```no_run
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let builder = Replica::<Counter>::builder(1);
+    /// # let admin = littleraft_admin::Admin::new();
+    /// let tls = littleraft::config::Tls::from_files("replica.pem", "replica.key", "ca.pem");
+    /// let builder = builder.tls(tls.clone());
+    /// let admin = admin.tls(tls);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
@@ -120,9 +141,9 @@ impl Admin {
     /// Serves the endpoint of the replica that `builder` starts at `address`, on a thread of its
     /// own. It responds from now on, and its port is closed when the replica stops.
     ///
-    /// The replica records the port in its [metadata](littleraft::membership::Member::metadata),
-    /// unless the application uses that, so that the command-line tool and the dashboard find all
-    /// members. The port must be reachable at the host of the peer address.
+    /// The replica [announces](littleraft::membership::Member::admin_port) the port, so that the
+    /// command-line tool and the dashboard find all members. The port must be reachable at the host
+    /// of the peer address.
     ///
     /// # Errors
     /// Returns an error if there are no credentials, or the address cannot be bound.
@@ -143,11 +164,12 @@ impl Admin {
         builder: Builder<M>,
         listener: TcpListener,
     ) -> Result<Builder<M>, ServeError> {
-        let needs_certificate = self.lacks_tokens();
-        if needs_certificate && self.tls.is_none() {
-            return Err(ServeError::NoCredentials);
+        self.check_credentials()?;
+        if let Some(tls) = &self.tls {
+            tls.check()?;
+            register_certificate_metric("admin", tls, &self.registry)?;
         }
-        self.tls.as_ref().map(Tls::check).transpose()?;
+        let needs_certificate = self.tokens.is_none() && !self.allows_unauthenticated;
         let tls = self.tls.clone();
         let (builder, routes) = self.into_routes(builder)?;
         let replica = builder.weak_replica();
@@ -179,21 +201,27 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// Returns an error if there are no tokens. A router cannot see client certificates, so if your
-    /// server verifies them, call [`allow_unauthenticated`](Self::allow_unauthenticated).
+    /// Returns an error if there are no tokens, or if [`tls`](Self::tls) is set. A router cannot
+    /// see client certificates, so if your server verifies them, call
+    /// [`allow_unauthenticated`](Self::allow_unauthenticated).
     pub fn attach<M: RawStateMachine>(
         self,
         builder: Builder<M>,
     ) -> Result<(Builder<M>, Router), ServeError> {
-        if self.lacks_tokens() {
-            return Err(ServeError::NoCredentials);
+        if self.tls.is_some() {
+            return Err(ServeError::TlsInRouter);
         }
+        self.check_credentials()?;
         let (builder, routes) = self.into_routes(builder)?;
         Ok((builder, routes.public.merge(routes.protected)))
     }
 
-    fn lacks_tokens(&self) -> bool {
-        self.tokens.is_empty() && !self.allows_unauthenticated
+    fn check_credentials(&self) -> Result<(), ServeError> {
+        match &self.tokens {
+            Some(tokens) if !tokens.is_empty() => Ok(()),
+            None if self.tls.is_some() || self.allows_unauthenticated => Ok(()),
+            _ => Err(ServeError::NoCredentials),
+        }
     }
 
     fn into_routes<M: RawStateMachine>(
@@ -207,7 +235,8 @@ impl Admin {
             }
         });
         let replica = builder.weak_replica();
-        let http = Http { tls: self.tls, token: self.tokens.first().cloned() };
+        let tokens = self.tokens.unwrap_or_default();
+        let http = Http { tls: self.tls, token: tokens.first().cloned() };
         let (builder, dashboard) = dashboard::attach(builder, http);
         let api = api::routes(replica.clone())
             .merge(backup::routes(replica.clone()))
@@ -215,7 +244,7 @@ impl Admin {
             .route_layer(from_fn(limit_time));
         let routes = Routes {
             public: probes::routes(replica, self.registry, stopped.clone()),
-            protected: auth::protect(api, dashboard, &self.tokens),
+            protected: auth::protect(prioritize(api), prioritize(dashboard), &tokens),
             stopped,
         };
         Ok((builder, routes))

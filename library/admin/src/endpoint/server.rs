@@ -1,19 +1,19 @@
 //! An HTTP server on a thread of its own, so that it responds even while the application is busy.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{io, thread};
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::StatusCode;
-use futures_util::TryFutureExt;
+use axum::middleware::{Next, from_fn};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use littleraft::config::Tls;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
@@ -45,7 +45,31 @@ pub(super) struct Server {
 struct Connection {
     /// Its error concerns only the client.
     task: JoinHandle<io::Result<()>>,
-    is_served: Arc<AtomicBool>,
+    priority: Arc<Mutex<Priority>>,
+}
+
+/// The order in which connections are closed at the limit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    Unauthenticated,
+    /// The request has valid credentials, and its response has not begun.
+    Pending,
+    Responding,
+}
+
+/// Raises the priority of each connection whose request reaches `routes`, which the caller must
+/// authenticate.
+pub(super) fn prioritize(routes: Router) -> Router {
+    routes.route_layer(from_fn(async |request: Request, next: Next| {
+        // The connections of an application's own server have no priority.
+        let Some(priority) = request.extensions().get::<Arc<Mutex<Priority>>>().cloned() else {
+            return next.run(request).await;
+        };
+        *priority.lock() = Priority::Pending;
+        let response = next.run(request).await;
+        *priority.lock() = Priority::Responding;
+        response
+    }))
 }
 
 impl Server {
@@ -83,8 +107,8 @@ impl Server {
         thread.spawn(move || runtime.block_on(serve)).map(drop)
     }
 
-    /// At the limit, a new connection replaces the oldest one that has had no successful response,
-    /// so that idle clients can neither block a liveness probe nor interrupt a backup.
+    /// At the limit, a new connection replaces the oldest one with the lowest priority, so that
+    /// unauthenticated clients can neither block a liveness probe nor interrupt a backup.
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         let mut connections = Vec::<Connection>::new();
         loop {
@@ -94,13 +118,13 @@ impl Server {
             };
             connections.retain(|connection| !connection.task.is_finished());
             if connections.len() == CONNECTIONS_MAX {
-                let is_idle = |connection: &Connection| !connection.is_served.load(Relaxed);
-                let oldest = connections.iter().position(is_idle).unwrap_or(0);
-                connections.remove(oldest).task.abort();
+                let lowest =
+                    (0..CONNECTIONS_MAX).min_by_key(|&at| *connections[at].priority.lock());
+                connections.remove(lowest.unwrap_or(0)).task.abort();
             }
-            let is_served = Arc::<AtomicBool>::default();
-            let task = tokio::spawn(Arc::clone(&self).serve(stream, Arc::clone(&is_served)));
-            connections.push(Connection { task, is_served });
+            let priority = Arc::new(Mutex::new(Priority::Unauthenticated));
+            let task = tokio::spawn(Arc::clone(&self).serve(stream, Arc::clone(&priority)));
+            connections.push(Connection { task, priority });
             // Let the connections make progress during a flood.
             yield_now().await;
         }
@@ -110,15 +134,14 @@ impl Server {
     async fn serve(
         self: Arc<Self>,
         stream: TcpStream,
-        is_served: Arc<AtomicBool>,
+        priority: Arc<Mutex<Priority>>,
     ) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let (stream, routes) = timeout(HEADER_TIMEOUT, self.handshake(stream)).await??;
         let routes = TowerToHyperService::new(routes);
-        let service = service_fn(|request| {
-            routes.call(request).inspect_ok(|response| {
-                is_served.store(response.status().is_success(), Relaxed);
-            })
+        let service = service_fn(|mut request: Request<_>| {
+            request.extensions_mut().insert(Arc::clone(&priority));
+            routes.call(request)
         });
         let connection = http1::Builder::new()
             .keep_alive(false)

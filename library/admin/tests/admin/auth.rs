@@ -222,6 +222,31 @@ fn token_file_must_contain_a_token() {
 }
 
 #[test]
+fn comment_in_a_token_file_is_not_a_token() {
+    let hosts = Hosts::new();
+    let read = |text| {
+        std::fs::write(hosts.path("tokens"), text).unwrap();
+        read_tokens(hosts.path("tokens")).map_err(|error| error.to_string())
+    };
+    assert_eq!(read("# current\nfirst\n #former\n").unwrap(), ["first"]);
+    assert_contains(&read("# none\n").unwrap_err(), "contains no token");
+    for text in ["\nfirst # current", "first\n// old token", "\n\u{feff}#first"] {
+        let error = read(text).unwrap_err();
+        assert!(error.contains("line 2") && !error.contains("first"), "{error}");
+    }
+}
+
+#[test]
+fn empty_token_does_not_disable_authentication() {
+    let hosts = Hosts::new();
+    let admin = || Admin::new().allow_unauthenticated().tokens([""]);
+    let served = admin().serve_on(hosts.initial::<Counter>(1, 1), listen().0);
+    assert!(matches!(served, Err(ServeError::NoCredentials)));
+    let attached = admin().attach(hosts.initial::<Counter>(1, 1));
+    assert!(matches!(attached, Err(ServeError::NoCredentials)));
+}
+
+#[test]
 fn merged_router_leaves_other_routes_unprotected() {
     let hosts = Hosts::new();
     let (_builder, routes) = admin().attach(hosts.initial::<Counter>(1, 1)).unwrap();

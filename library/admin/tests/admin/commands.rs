@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use littleraft::membership::MemberChange;
 use littleraft_test_support::{until, until_some};
 use serde_json::{Value, json};
 
 use crate::auth::{Mount, Phase, Service};
 use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, Node, admin, assert_contains, pin_leader, settle};
+use crate::fixture::{Hosts, Node, admin, assert_contains, pin_leader, serve, settle, wait};
 
 fn column(output: &Value, name: &str) -> Vec<Value> {
     let members = output["members"].as_array().unwrap();
@@ -46,6 +47,34 @@ fn status_finds_all_members_from_one_endpoint() {
     let header = "ID  ADDRESS      ROLE    TERM  COMMITTED  APPLIED  HEALTH";
     assert_eq!((lines[0], lines.len()), (header, 4));
     assert!(lines[2].starts_with("2   127.0.0.1:2  ") && lines[2].ends_with("  ok"));
+}
+
+#[test]
+fn metadata_of_the_application_does_not_hide_the_admin_port() {
+    let hosts = Hosts::new();
+    let [first, second] = hosts.cluster::<Counter, 2>();
+    wait(first.change_members(MemberChange::new().set_metadata(2, "127.0.0.1:8002")));
+    hosts.healthy_status(&first, "");
+    drop(second);
+    let _second = Node::<Counter>::start(hosts.initial(2, 2));
+    hosts.healthy_status(&first, "");
+    assert_eq!(first.status().members[1].metadata, "127.0.0.1:8002");
+}
+
+#[test]
+fn status_shows_a_digest_mismatch_and_succeeds() {
+    let mut hosts = Hosts::new();
+    hosts.config.digest_interval = Duration::from_millis(50);
+    let nodes = [1, 2].map(|id| Node::<Counter>::start(hosts.initial(id, 3)));
+    let (builder, endpoint) = serve(hosts.initial(3, 3), admin());
+    let third = Node { replica: builder.start(Counter::diverged).unwrap(), endpoint };
+    until("the third replica is outvoted", || {
+        nodes[0].add(1);
+        third.status().digest_mismatch.is_some_and(|mismatch| mismatch.is_outvoted)
+    });
+    let status = hosts.healthy_status(&nodes[0], "--json").json();
+    assert_contains(status["members"][2]["warning"].as_str().unwrap(), "the state digest");
+    assert_contains(&hosts.healthy_status(&nodes[0], "").text(), "the state digest");
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -66,6 +68,28 @@ fn stalled_connections_block_neither_a_probe_nor_a_stream() {
     let replica = Counter::start(builder);
     assert!(stream.lines().any(|line| line.contains(r#""id":"1""#)));
     wait(replica.stop());
+}
+
+#[test]
+fn idle_connections_do_not_interrupt_a_pending_backup() {
+    let hosts = Hosts::new();
+    let [node] = hosts.cluster::<Counter, 1>();
+    let (entered, has_entered) = mpsc::channel();
+    let (release, released) = mpsc::channel::<()>();
+    let _blocking = node.read_stale(move |_| (entered.send(()), released.recv()));
+    has_entered.recv().unwrap();
+    let client = Client::anonymous(&node.endpoint);
+    let (sender, codes) = mpsc::channel();
+    for (client, sender) in std::iter::repeat_n((client.clone().with_token(), sender), 2) {
+        let code = move || client.request("GET", "/backup", "").map(|response| response.code);
+        thread::spawn(move || sender.send(code().ok()));
+    }
+    // One request is rejected, because the other one is in progress.
+    assert_eq!(codes.recv().unwrap(), Some(503));
+    let _idle: Vec<_> = (0..200).map(|_| TcpStream::connect(&node.endpoint).unwrap()).collect();
+    assert_eq!(client.get("/health").code, 200);
+    drop(release);
+    assert_eq!(codes.recv().unwrap(), Some(200));
 }
 
 #[tokio::test(start_paused = true)]

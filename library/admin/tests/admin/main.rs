@@ -8,6 +8,7 @@ mod fixture;
 mod limits;
 mod metrics;
 mod probes;
+mod read_replicas;
 mod restore;
 mod shutdown;
 mod tls;

@@ -11,7 +11,7 @@ use crate::fixture::http::Client;
 use crate::fixture::machines::Counter;
 use crate::fixture::{Hosts, Node, admin, assert_contains, serve, wait};
 
-fn value(node: &Node<Counter>, series: &str) -> f64 {
+pub fn value(node: &Node<Counter>, series: &str) -> f64 {
     let text = Client::anonymous(&node.endpoint).get("/metrics").text();
     let prefix = format!("little_raft_{series} ");
     let value = text.lines().find_map(|line| line.strip_prefix(&prefix));

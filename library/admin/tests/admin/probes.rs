@@ -5,13 +5,13 @@ use std::sync::mpsc;
 use std::{io, thread};
 
 use axum::Router;
-use littleraft::membership::{MemberChange, ReplicaId};
+use littleraft::membership::ReplicaId;
 use littleraft::request::WeakReplica;
 use littleraft_test_support::{until, until_some};
 
 use crate::fixture::http::{Client, Server};
 use crate::fixture::machines::{App, Counter, Store};
-use crate::fixture::{Hosts, Node, address, admin, assert_contains, serve, settle, wait};
+use crate::fixture::{Hosts, Node, admin, assert_contains, serve, settle, wait};
 
 #[track_caller]
 pub fn await_ready(client: &Client) {
@@ -20,7 +20,7 @@ pub fn await_ready(client: &Client) {
 
 /// Asserts that the replica is healthy but not ready, and waits until it reports `reason`.
 #[track_caller]
-fn assert_not_ready(endpoint: &str, reason: &str) {
+pub fn assert_not_ready(endpoint: &str, reason: &str) {
     let client = Client::anonymous(endpoint);
     assert_eq!(client.get("/health").code, 200);
     until(reason, || {
@@ -81,18 +81,6 @@ fn status_is_unhealthy_while_the_state_machine_is_blocked() {
     let status = Client::anonymous(&node.endpoint).with_token().get("/status");
     drop(release);
     assert_contains(&status.text(), "cannot serve a read");
-}
-
-#[test]
-fn learner_is_ready_only_once_it_votes() {
-    let hosts = Hosts::new();
-    let [first] = hosts.cluster::<Counter, 1>();
-    wait(first.change_members(MemberChange::new().add_learner(2, address(2))));
-    let second = Node::<Counter>::start(hosts.builder(2).idle(address(2)));
-    assert_eq!(second.total(), 0);
-    assert_not_ready(&second.endpoint, "not a voter yet");
-    wait(first.change_members(MemberChange::new().promote(2)));
-    await_ready(&Client::anonymous(&second.endpoint));
 }
 
 #[test]

@@ -14,7 +14,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::auth::{Mount, Phase, Service};
 use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, admin, assert_contains, listen};
+use crate::fixture::{Hosts, Node, admin, assert_contains, listen};
+use crate::metrics::value;
 
 /// The files of a trusted and of a foreign CA, and of one certificate that each has issued.
 struct Certificates(TempDir);
@@ -126,12 +127,13 @@ fn anonymous_tls_client_needs_a_configured_token() {
 }
 
 #[test]
-fn tls_does_not_count_as_credentials_of_a_router() {
+fn router_rejects_tls() {
     let files = Certificates::new();
     let hosts = Hosts::new();
-    let admin = Admin::new().tls(files.tls("trusted"));
-    let attached = admin.attach(hosts.initial::<Counter>(1, 1));
-    assert!(matches!(attached, Err(ServeError::NoCredentials)));
+    for admin in [Admin::new(), admin()] {
+        let attached = admin.tls(files.tls("trusted")).attach(hosts.initial::<Counter>(1, 1));
+        assert_contains(&attached.err().unwrap().to_string(), "cannot apply `tls`");
+    }
 }
 
 #[test]
@@ -161,6 +163,49 @@ fn command_presents_its_certificate_and_verifies_the_replica() {
     assert_contains(&run("backup file", "trusted", "trusted").text(), "saved");
     run("member list", "foreign", "trusted").assert_fails("cannot reach");
     run("member list", "trusted", "foreign").assert_fails("invalid peer certificate");
+    let flags =
+        "--peer-cert-file trusted --peer-key-file trusted --peer-trusted-ca-file trusted.ca";
+    hosts.run(&format!("member list --endpoints https://{} {flags}", node.endpoint)).text();
     let plain = hosts.run_at(node, "member list");
     plain.assert_fails("needs TLS and a client certificate");
+}
+
+#[test]
+fn scheme_that_contradicts_the_flags_is_rejected_before_any_connection() {
+    let files = Certificates::new();
+    let hosts = Hosts::new();
+    fs::copy(files.0.path().join("trusted"), hosts.path("own")).unwrap();
+    let node = Node::<Counter>::start(hosts.initial(1, 1));
+    let (listener, address) = listen();
+    listener.set_nonblocking(true).unwrap();
+    let tls = " --peer-cert-file own --peer-key-file own --peer-trusted-ca-file own";
+    for (scheme, flags, reason) in [
+        ("https", "", "set --peer-cert-file"),
+        ("HTTPS", "", "set --peer-cert-file"),
+        ("tls", "", "scheme"),
+        ("http", tls, "TLS flags"),
+    ] {
+        let endpoints = format!("{scheme}://{},{address}", node.endpoint);
+        let outcome = hosts.run(&format!("status --endpoints {endpoints}{flags}"));
+        assert!(listener.accept().is_err(), "{scheme}");
+        outcome.assert_fails(reason);
+    }
+}
+
+#[test]
+fn expiry_metric_follows_the_certificate_file() {
+    let hosts = Hosts::new();
+    let authority = Authority::new(&hosts.path("certificates"));
+    let own = authority.issue_until("own", 2080);
+    let admin = admin().tls(Tls::from_files(&own.certificate, &own.key, authority.certificate()));
+    let node = Node::<Counter>::start_with(hosts.initial(1, 1), admin);
+    let expiry = || value(&node, r#"certificate_expiry_timestamp_seconds{name="admin"}"#);
+    assert_eq!(expiry(), 3_471_292_800.0);
+
+    // A chain expires with its first certificate.
+    let expired = fs::read(authority.issue_until("intermediate", 2020).certificate).unwrap();
+    fs::write(&own.certificate, [fs::read(&own.certificate).unwrap(), expired].concat()).unwrap();
+    assert_eq!(expiry(), 1_577_836_800.0);
+    fs::remove_file(&own.certificate).unwrap();
+    assert_eq!(expiry(), 0.0);
 }
