@@ -152,3 +152,11 @@ fn unreadable_file_is_reported_at_startup() {
     let error = listen().secured_by(Some(tls)).start(handler).unwrap_err();
     assert!(error.to_string().contains("missing.pem"), "{error}");
 }
+
+/// The working directory may change before the files are read again.
+#[test]
+fn relative_paths_are_resolved_at_once() {
+    let error = Tls::from_files("missing.pem", "missing.pem", "missing.pem").check().unwrap_err();
+    let path = std::path::absolute("missing.pem").unwrap();
+    assert!(error.to_string().contains(path.to_str().unwrap()), "{error}");
+}
