@@ -57,6 +57,7 @@ pub(crate) fn remedy(error: &io::Error) -> &'static str {
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             "check its owner and permissions"
         }
+        ErrorKind::Unsupported => "put --data-dir on a local disk",
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free up disk space and restart",
         _ => "check the disk",
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::platform::OUT_OF_FILES;
+use crate::platform::{OUT_OF_FILES, UNSUPPORTED};
 
 /// A file system. Paths are not normalized, so a file may be named by both a relative and an
 /// absolute path.
@@ -202,6 +202,13 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 /// case the operation had no effect.
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| OUT_OF_FILES.contains(&code))
+}
+
+/// Returns whether `error` means that the file system lacks the operation, which some report with
+/// `EINVAL`.
+pub(crate) fn is_unsupported(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
+        || error.raw_os_error().is_some_and(|code| UNSUPPORTED.contains(&code))
 }
 
 /// Returns `None` if a lookup failed because the path names nothing of the expected type.

@@ -38,6 +38,9 @@ mod unix {
     /// The error codes for too many open files.
     pub(crate) const OUT_OF_FILES: &[i32] =
         &[Errno::MFILE.raw_os_error(), Errno::NFILE.raw_os_error()];
+    /// The error codes for an operation that the file system lacks.
+    pub(crate) const UNSUPPORTED: &[i32] =
+        &[Errno::NOLCK.raw_os_error(), Errno::NOTSUP.raw_os_error()];
 
     /// Returns options with which a new file is accessible only to its owner.
     pub(crate) fn private_file() -> OpenOptions {
@@ -84,6 +87,8 @@ mod windows {
 
     /// `ERROR_TOO_MANY_OPEN_FILES`.
     pub(crate) const OUT_OF_FILES: &[i32] = &[4];
+    /// `ERROR_INVALID_FUNCTION` and `ERROR_NOT_SUPPORTED`.
+    pub(crate) const UNSUPPORTED: &[i32] = &[1, 50];
     /// Allows opening a directory.
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
     /// The weakest access right that allows syncing a directory.

@@ -109,7 +109,7 @@ impl SnapshotReader {
                 }
                 Err(source) => {
                     let path = self.file.path().to_path_buf();
-                    return Err(IoError { path, source }.into());
+                    return Err(IoError { operation: "read", path, source }.into());
                 }
             }
         }

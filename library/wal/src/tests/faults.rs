@@ -35,7 +35,7 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
 
 #[test]
 fn failed_write_or_fsync_closes_the_log() {
-    for (at, operation) in ["write", "fsync"].iter().enumerate() {
+    for (at, operation) in ["write", "sync"].iter().enumerate() {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
         wal.append(&[&write(1, 1, 1)]).expect("appends");
@@ -45,6 +45,7 @@ fn failed_write_or_fsync_closes_the_log() {
         let error = wal.append(&[&next]).expect_err(operation);
         assert!(matches!(error, Error::Failed { .. }), "{error}");
         assert!(error.to_string().contains("must stop"), "{error}");
+        assert!(error.to_string().starts_with(&format!("cannot {operation} ")), "{error}");
         disk.take_ops();
         for _ in 0..2 {
             let error = wal.append(&[&next]).expect_err("log should stay closed");
@@ -372,6 +373,25 @@ fn io_error_at_startup_names_its_remedy() {
         disk.fail_op(0, kind);
         let error = open(&disk).map(drop).expect_err("first operation should fail");
         assert!(error.to_string().contains(remedy), "{error}");
+    }
+}
+
+/// Some file systems report an unsupported operation with `EINVAL`.
+#[test]
+fn unsupported_operation_is_named_unless_it_is_preallocation() {
+    let disk = Arc::new(TestDisk::default());
+    drop(open(&disk).expect("opens"));
+    for (number, op) in disk.take_ops().into_iter().enumerate() {
+        let disk = Arc::new(TestDisk::default());
+        disk.fail_op(number, io::ErrorKind::InvalidInput);
+        let result = open(&disk).map(drop);
+        if let Op::Reserve(..) = op {
+            result.expect("preallocation should be optional");
+            continue;
+        }
+        let error = result.expect_err("operation should be required").to_string();
+        assert!(error.contains("a local file system"), "{op:?}: {error}");
+        assert!(op != Op::SyncDir || error.contains("sync"), "{error}");
     }
 }
 
