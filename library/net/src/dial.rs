@@ -54,7 +54,11 @@ fn connect(link: &Link, options: &Options) -> io::Result<Arc<Stream>> {
         .map_err(|error| io::Error::other(format!("cannot resolve {}: {error}", link.address)))?;
     let mut result = Err(ErrorKind::AddrNotAvailable.into());
     for target in targets {
-        result = result.or_else(|_| connect_to(target, link, options.connect_timeout));
+        result = result.or_else(|_| {
+            connect_to(target, link, options.connect_timeout).map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot connect to {target}: {error}"))
+            })
+        });
     }
     result
 }

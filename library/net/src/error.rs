@@ -15,6 +15,15 @@ pub enum BindError {
         /// The requested address.
         address: String,
     },
+    /// The endpoint itself is already listening on the port.
+    #[error(
+        "cannot listen on {address}: it overlaps with another listen address; remove one of them \
+         (the IPv6 wildcard [::] usually accepts IPv4 too)"
+    )]
+    Overlap {
+        /// The requested address.
+        address: String,
+    },
     /// The address cannot be resolved or does not belong to this host.
     #[error("cannot listen on {address}: {source}; specify a local address as host:port")]
     Address {
@@ -80,6 +89,9 @@ pub enum Reason {
     /// This replica has reached its limit of concurrent handshakes or of connections.
     #[error("too many connections; restrict the peer port to the cluster's replicas")]
     TooManyConnections,
+    /// The system has failed to accept a connection, for example for lack of file descriptors.
+    #[error("cannot accept it: {0}")]
+    Accept(String),
     /// The handshake timed out.
     #[error("the handshake was not completed in time")]
     Unfinished,

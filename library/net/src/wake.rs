@@ -62,6 +62,6 @@ pub(crate) fn poll(sockets: &mut [PollFd<'_>], timeout: Duration) -> io::Result<
     let timeout = Timespec::try_from(timeout.min(POLL_TIMEOUT_MAX)).ok();
     match rustix::event::poll(sockets, timeout.as_ref()) {
         Ok(_) | Err(Errno::INTR) => Ok(()),
-        Err(errno) => Err(errno.into()),
+        Err(errno) => Err(io::Error::other(format!("poll failed: {errno}"))),
     }
 }

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::TcpStream;
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
@@ -32,7 +33,7 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
     let mut last_endpoint = None;
     let mut name_check = NameCheck::new();
     let mut replacement = None;
-    while wait_for_dial(link, next_dial) {
+    while wait_for_dial(link, shared, next_dial) {
         let started_at = Instant::now();
         backoff = (2 * backoff).clamp(MIN_BACKOFF, MAX_BACKOFF);
         if replacement.is_none() {
@@ -70,7 +71,7 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
 
 /// Waits until a connection is needed and the backoff has ended. Returns `false` if the link is
 /// stopped.
-fn wait_for_dial(link: &Link, mut backoff_end: Instant) -> bool {
+fn wait_for_dial(link: &Link, shared: &Shared, mut backoff_end: Instant) -> bool {
     while !link.is_stopped() {
         if link.take_dial_now() {
             backoff_end = Instant::now();
@@ -84,8 +85,9 @@ fn wait_for_dial(link: &Link, mut backoff_end: Instant) -> bool {
         if timeout.is_zero() {
             return true;
         }
-        if link.waker.wait([], timeout).is_err() {
-            break;
+        if let Err(error) = link.waker.wait([], timeout) {
+            shared.handler.unreachable(&link.address, &error);
+            thread::sleep(MIN_BACKOFF);
         }
     }
     false

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use littleraft_core::{MemberId, Message};
 use littleraft_net::{BindError, Handler, Options, Tcp};
-use littleraft_test_support::until;
+use littleraft_test_support::{free_address, until};
 
 use common::*;
 
@@ -173,6 +173,23 @@ fn port_in_use_is_reported() {
     assert!(error.to_string().contains("the port is in use; stop the process"), "{error}");
     let error = Tcp::bind("not an address", Options::default()).unwrap_err();
     assert!(matches!(error, BindError::Address { .. }));
+}
+
+#[test]
+fn overlapping_addresses_do_not_blame_another_process() {
+    let address = free_address();
+    let listener = Tcp::bind(&address.to_string(), Options::default()).unwrap();
+    let error = listener.and_on(&address.to_string()).unwrap_err();
+    assert!(error.to_string().contains("overlaps"), "{error}");
+
+    // The result depends on whether the host has IPv6, and on its `bindv6only` setting.
+    let [ipv4, ipv6] = ["0.0.0.0", "[::]"].map(|host| format!("{host}:{}", address.port()));
+    let result = Tcp::bind(&ipv4, Options::default()).unwrap().and_on(&ipv6);
+    assert!(!matches!(result, Err(BindError::InUse { .. })), "{result:?}");
+
+    let other = listen();
+    let error = listen().and_on(&other.local_addr().to_string()).unwrap_err();
+    assert!(matches!(error, BindError::InUse { .. }), "{error}");
 }
 
 #[test]

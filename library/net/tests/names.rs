@@ -57,6 +57,15 @@ fn repeat_until_received(sender: &Endpoint, name: &str, message: &Message, recip
     });
 }
 
+/// The address shows, for example, that a name leads to IPv6 while the peer listens on IPv4.
+#[test]
+fn failed_connection_names_the_resolved_address() {
+    let sender = endpoint();
+    publish("closed:1", &["127.0.0.1:1"]);
+    sender.send("closed:1", read(1, 2, 1));
+    sender.wait_unreachable("cannot connect to 127.0.0.1:1", 1);
+}
+
 #[test]
 fn connection_follows_its_name_to_another_host() {
     let sender = endpoint();
