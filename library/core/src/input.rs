@@ -187,6 +187,10 @@ pub enum Change {
     /// Changes a member's admin port.
     #[n(8)]
     SetAdminPort(#[n(0)] ReplicaId, #[n(1)] u16),
+    /// Sets the address of the only member, the [token hash](crate::Membership::token_hash) and the
+    /// [settings hash](crate::Membership::settings_hash).
+    #[n(9)]
+    SetSettings(#[n(0)] ReplicaId, #[n(1)] String, #[n(2)] u64, #[n(3)] u64),
 }
 
 /// The state that a replica loads from storage at startup.

@@ -4,6 +4,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::net::SocketAddr;
 
 use minicbor::{Decode, Encode};
 
@@ -105,13 +106,19 @@ pub enum JoinRejection {
     /// The leader has not committed the addition yet.
     #[n(11)]
     InProgress,
+    /// The only member has a wildcard address.
+    #[n(12)]
+    WildcardAddress,
 }
 
 impl JoinRejection {
     /// Returns whether a leader has found that the settings or the membership must change.
     pub fn is_permanent(&self) -> bool {
-        use JoinRejection::{AddressOf, NotListed, OtherAddress, Token, Witness};
-        matches!(self, Token | NotListed | AddressOf(_) | OtherAddress(_) | Witness)
+        use JoinRejection::{AddressOf, NotListed, OtherAddress, Token, WildcardAddress, Witness};
+        matches!(
+            self,
+            Token | NotListed | AddressOf(_) | OtherAddress(_) | Witness | WildcardAddress
+        )
     }
 }
 
@@ -164,6 +171,7 @@ impl fmt::Display for JoinRejection {
             }
             Self::NotReady => "it is not ready to bootstrap a cluster; see its log",
             Self::InProgress => "the leader has not committed the addition yet",
+            Self::WildcardAddress => "it has a wildcard address; restart it with a reachable one",
         })
     }
 }
@@ -183,4 +191,10 @@ impl JoinReply {
                 _ => 0,
             }
     }
+}
+
+/// Returns whether `address` is a wildcard such as `0.0.0.0:7001`, which no peer can connect to.
+#[doc(hidden)]
+pub fn is_wildcard(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
 }

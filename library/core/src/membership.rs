@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::join::is_wildcard;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Change, ChangeError, Codec, Entry, EntryKind, Member, MemberId, Membership, Replacement,
@@ -147,6 +148,10 @@ impl Membership {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
                 self.timing = Some(*timing);
             }
+            Change::SetSettings(id, address, token_hash, settings_hash) => {
+                self.member_mut(*id)?.address.clone_from(address);
+                (self.token_hash, self.settings_hash) = (*token_hash, *settings_hash);
+            }
         }
         Ok(())
     }
@@ -169,8 +174,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Checks for duplicate addresses. This runs after all changes are applied, so that two members
-    /// can swap addresses. A new member may use the address of the member that it replaces.
+    /// Checks for duplicate and wildcard addresses. This runs after all changes are applied, so
+    /// that two members can swap addresses. A replacement may use the replaced member's address.
     fn check_addresses(&self, changes: &[Change]) -> Result<(), ChangeError> {
         for change in changes {
             let (id, replaced, address) = match change {
@@ -183,6 +188,11 @@ impl Membership {
             });
             if let Some(other) = others.find(|other| other.address == *address) {
                 return Err(ChangeError::AddressInUse(address.clone(), other.id));
+            }
+            if let Some(other) = self.members.iter().find(|other| is_wildcard(&other.address))
+                && self.members.len() > 1
+            {
+                return Err(ChangeError::WildcardAddress(other.id));
             }
         }
         Ok(())

@@ -121,7 +121,7 @@ impl Generator {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(9) {
+        match self.below(10) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
@@ -130,12 +130,13 @@ impl Generator {
             5 => Change::Claim(self.member_id()),
             6 => Change::SetMetadata(self.id(), self.address()),
             7 => Change::SetAdminPort(self.id(), self.number() as u16),
+            8 => Change::SetSettings(self.id(), self.address(), self.number(), self.number()),
             _ => Change::SetTiming(self.timing()),
         }
     }
 
     fn rejection(&mut self) -> Rejection {
-        let error = match self.below(13) {
+        let error = match self.below(14) {
             0 => ChangeError::InProgress,
             1 => ChangeError::MemberNotFound(self.id()),
             2 => ChangeError::AlreadyMember(self.id()),
@@ -148,6 +149,7 @@ impl Generator {
             9 => ChangeError::NoEligibleLeader,
             10 => ChangeError::StillActive(self.id()),
             11 => ChangeError::Unconfirmed,
+            12 => ChangeError::WildcardAddress(self.id()),
             _ => ChangeError::Unreadable,
         };
         match self.below(9) {
@@ -348,7 +350,7 @@ impl Generator {
 }
 
 /// Returns all reasons, in the order of their codes.
-fn join_rejections() -> [JoinRejection; 12] {
+fn join_rejections() -> [JoinRejection; 13] {
     [
         JoinRejection::Token,
         JoinRejection::NotListed,
@@ -362,6 +364,7 @@ fn join_rejections() -> [JoinRejection; 12] {
         JoinRejection::OtherSettings,
         JoinRejection::NotReady,
         JoinRejection::InProgress,
+        JoinRejection::WildcardAddress,
     ]
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use littleraft_core::{Codec, Member};
+use littleraft_core::{Codec, Member, ReplicaId};
 
 /// Returns the hash of a cluster token.
 pub fn token_hash(token: &str) -> u64 {
@@ -10,10 +10,12 @@ pub fn token_hash(token: &str) -> u64 {
 }
 
 /// Returns the hash of a token and the initial members. It does not depend on their order, or on
-/// the spelling of their addresses.
+/// the spelling of their addresses. It omits the id of a sole member, which keeps its id when it
+/// moves, but may derive another one from its new address after a disk loss.
 pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
+    let id = |member: &Member| if initial_members.len() == 1 { ReplicaId(0) } else { member.id };
     let normalize =
-        |member: &Member| (member.id, canonical_address(&member.address), member.witness);
+        |member: &Member| (id(member), canonical_address(&member.address), member.witness);
     let mut members: Vec<_> = initial_members.iter().map(normalize).collect();
     members.sort();
     hash(&(token_hash, members).to_bytes())

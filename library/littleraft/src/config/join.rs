@@ -1,6 +1,6 @@
 //! The settings with which a replica finds its cluster.
 
-use littleraft_core::{Member, MemberId, Membership, ReplicaId};
+use littleraft_core::{Change, Member, MemberId, Membership, ReplicaId};
 
 use crate::config::addresses::{address_hash, is_same_address, settings_hash, token_hash};
 use crate::error::StartError;
@@ -84,19 +84,45 @@ impl JoinSettings {
         }
     }
 
+    /// Returns whether neither the membership nor the settings name any replica but `id`.
+    fn is_alone(&self, id: MemberId, stored: &Membership) -> bool {
+        stored.members.len() == 1 && stored.ids().eq([id]) && self.peers().next().is_none()
+    }
+
+    /// Returns the change that records the new address or token of a member that is alone.
+    pub(crate) fn change_to_record(&self, id: MemberId, stored: &Membership) -> Option<Change> {
+        let own = stored.members.first().filter(|_| self.is_alone(id, stored))?;
+        let address = if self.address.is_empty() { &own.address } else { &self.address };
+        let token = self.token_hash().unwrap_or(stored.token_hash);
+        // If the settings are still the initial ones, an operator has set the recorded address.
+        if stored.settings_hash == settings_hash(token, &[Member::voter(self.id, address)])
+            || token == stored.token_hash && is_same_address(address, &own.address)
+        {
+            return None;
+        }
+        // The cluster must block another bootstrap with the new settings. A restored or recovered
+        // one keeps its hash, because the abandoned cluster would otherwise stop it as a duplicate.
+        let is_initial = stored.settings_hash == settings_hash(stored.token_hash, &stored.members);
+        let hash =
+            if is_initial { settings_hash(token, &self.members) } else { stored.settings_hash };
+        Some(Change::SetSettings(self.id, address.clone(), token, hash))
+    }
+
     /// Compares the settings with the membership in the data directory `id`, and returns a warning
     /// for each one that has no effect.
     ///
     /// # Errors
     ///
-    /// Fails if both the token and the address differ, as on a copy in another deployment.
+    /// Fails if both the token and the address differ, as on a copy in another deployment, unless
+    /// the member is alone.
     pub(crate) fn check_membership(
         &self,
         id: MemberId,
         stored: &Membership,
     ) -> Result<Vec<&'static str>, StartError> {
         let mut warnings = Vec::new();
-        if self.token_hash().is_some_and(|hash| hash != stored.token_hash) {
+        let has_other_token = self.token_hash().is_some_and(|hash| hash != stored.token_hash);
+        if has_other_token && !self.is_alone(id, stored) {
             let own = stored.member(self.id).filter(|_| stored.contains(id));
             if let Some(own) = own.filter(|own| !is_same_address(&own.address, &self.address)) {
                 return Err(StartError::Config(format!(

@@ -32,7 +32,9 @@ pub struct Config {
     /// A token that keeps replicas of different deployments apart. Use the same value on all
     /// replicas. A cluster admits no replica with a different token, unless that replica uses
     /// [`join`](crate::Builder::join), and either its token is empty or it has just been added.
-    /// A replica refuses to start if its data directory has both another token and another address.
+    ///
+    /// A member that is alone, in its membership and its settings, records a new token or address.
+    /// Any other refuses to start if its data directory has both another token and another address.
     pub token: String,
     /// The initial members that are [witnesses](crate::membership::Witness). Use the same value on
     /// all replicas.

@@ -143,7 +143,10 @@ fn only_an_original_with_a_leader_stops_a_duplicate() {
     assert!(stops(&sole, old, hash, true));
     assert!(!stops(&sole, old, hash, false), "it has no leader");
     assert!(!stops(&sole, old, 7, true), "it has other settings");
-    assert!(!stops(&sole, MemberId::new(3, 3), hash, true), "another id");
+    assert!(stops(&sole, MemberId::new(3, 3), hash, true), "another id at this address");
+    let mut elsewhere = sole.clone();
+    elsewhere.membership.members[0].address = "elsewhere".into();
+    assert!(!stops(&elsewhere, MemberId::new(3, 3), hash, true), "a stale name leads here");
     assert!(stops(&sole, MemberId::new(1, 0), hash, true), "added again");
     assert!(!stops(&sole, MemberId::new(1, 2), hash, true), "same directory");
 }

@@ -62,6 +62,7 @@ mod small_disks;
 mod snapshot_resume;
 mod snapshots;
 mod sole_founder;
+mod sole_member;
 mod stalled_disks;
 mod stores;
 mod threads;

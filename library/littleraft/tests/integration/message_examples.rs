@@ -215,6 +215,7 @@ fn rejections() -> Vec<Body> {
         ChangeError::NoEligibleLeader,
         ChangeError::StillActive(ID),
         ChangeError::Unconfirmed,
+        ChangeError::WildcardAddress(ID),
     ];
     let others = [
         Rejection::NoLeader,
@@ -269,6 +270,7 @@ fn joining() -> Vec<Body> {
         JoinRejection::OtherSettings,
         JoinRejection::NotReady,
         JoinRejection::InProgress,
+        JoinRejection::WildcardAddress,
     ];
     let others = [
         JoinOutcome::Accepted(base()),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use littleraft_core::join::is_wildcard;
 use littleraft_core::{Change, Member, ReplicaId, Role, Timing};
 
 use crate::config::addresses::{is_same_address, is_valid_address};
@@ -284,8 +285,9 @@ impl MemberRules {
                      positive id"
                 )));
             }
-            // A sole member with a custom transport needs no address.
-            let is_unneeded = address.is_empty() && members.len() == 1 && !self.has_hosts;
+            // No peer uses the address of a sole member.
+            let is_unneeded = members.len() == 1
+                && (is_wildcard(address) || address.is_empty() && !self.has_hosts);
             if !(is_unneeded || self.is_usable(address))
                 || others.any(|other| is_same_address(&other.address, address))
             {
@@ -338,7 +340,7 @@ fn not_a_member(id: ReplicaId) -> StartError {
 pub(crate) fn bad_address(id: ReplicaId, address: &str) -> StartError {
     StartError::Config(format!(
         "member {id} has an invalid address {address:?}; use one that no other member has, which \
-         is a host:port for TCP"
+         is a host:port for TCP, and not a wildcard"
     ))
 }
 
@@ -354,7 +356,6 @@ fn is_host_and_port(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else {
         return false;
     };
-    let is_unspecified = ["0.0.0.0", "[::]"].contains(&host);
-    let is_host = !host.is_empty() && !host.contains(['/', '@', ' ']) && !is_unspecified;
+    let is_host = !host.is_empty() && !host.contains(['/', '@', ' ']) && !is_wildcard(address);
     is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
 }

@@ -14,8 +14,8 @@
 //! learner that has been promoted pings all members, even those that still consider it a learner.
 //!
 //! Pings name a data directory, so no other process can redirect a member's messages. Only an
-//! operator changes the recorded address. Safety never depends on any of this, because the core
-//! ignores messages for another recipient.
+//! operator changes the recorded address of a member with peers. Safety never depends on any of
+//! this, because the core ignores messages for another recipient.
 
 mod peer;
 #[cfg(test)]
