@@ -6,15 +6,16 @@ use super::InitialMember;
 use super::urls::Url;
 
 /// Returns the client URL to advertise. As in etcd, a wildcard listen address is replaced by the
-/// host of the peer URL. If that host is a loopback address, the address of the interface with the
-/// default route is used instead.
+/// host of the peer URL. If that host is a loopback or wildcard address, the address of the
+/// interface with the default route is used instead.
 pub(super) fn url(listen_url: Url<'_>, own: &InitialMember) -> String {
     let scheme = if listen_url.is_tls { "https" } else { "http" };
     let (host, port) = split_host_port(listen_url.authority);
-    if !literal(host).is_some_and(|address| address.is_unspecified()) {
+    if !is_wildcard(host) {
         return format!("{scheme}://{host}:{port}");
     }
     let (peer_host, _) = split_host_port(&own.peer_address);
+    let peer_host = if is_wildcard(peer_host) { "localhost" } else { peer_host };
     let host = if is_loopback(peer_host) {
         outbound_ip().unwrap_or_else(|| peer_host.into())
     } else {
@@ -31,6 +32,10 @@ fn split_host_port(authority: &str) -> (&str, &str) {
 pub(crate) fn is_loopback(host: &str) -> bool {
     let is_localhost = host.eq_ignore_ascii_case("localhost");
     literal(host).map_or(is_localhost, |address| address.is_loopback())
+}
+
+fn is_wildcard(host: &str) -> bool {
+    literal(host).is_some_and(|address| address.is_unspecified())
 }
 
 fn literal(host: &str) -> Option<IpAddr> {
@@ -75,7 +80,9 @@ mod tests {
         }
         let wildcard =
             parse("--listen-client-urls", "http://0.0.0.0:2379").expect("URL should be valid");
-        let advertised = url(wildcard, &own("localhost:2380"));
-        assert!(!advertised.contains("0.0.0.0") && advertised.ends_with(":2379"), "{advertised}");
+        for peer_address in ["localhost:2380", "0.0.0.0:2380"] {
+            let url = url(wildcard, &own(peer_address));
+            assert!(!url.contains("0.0.0.0") && url.ends_with(":2379"), "{url}");
+        }
     }
 }

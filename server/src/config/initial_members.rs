@@ -30,8 +30,7 @@ pub struct MemberArgs {
     )]
     pub initial_advertise_peer_urls: String,
     /// Initial members, as name=url,name=url [default: only this member]. When joining, list the
-    /// existing members and this one. Like all --initial-* flags, used only when the data directory
-    /// is created
+    /// existing members and this one. Used only when the data directory is created
     #[arg(long, help_heading = "Clustering")]
     pub initial_cluster: Option<String>,
     /// Token that prevents initial members of different clusters from bootstrapping together. Not a

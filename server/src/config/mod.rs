@@ -260,7 +260,7 @@ pub struct Config {
     /// The `host:port` that this member advertises to its peers.
     pub peer_address: String,
     /// Whether the data directory is already initialized. If so, it determines the member's
-    /// identity and cluster, and the `--initial-*` flags are ignored.
+    /// identity and cluster, and the `--initial-*` flags do not change them.
     pub is_initialized: bool,
     /// Whether this member joins an existing cluster instead of bootstrapping one.
     pub joins: bool,

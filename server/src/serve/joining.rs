@@ -20,7 +20,9 @@ use tokio::sync::watch;
 
 use super::request_timeout;
 use super::startup::StartupGuard;
-use crate::config::{Config, DEFAULT_TOKEN, is_same_endpoint, next_replica_id, replica_id};
+use crate::config::{
+    Config, DEFAULT_TOKEN, authority, is_same_endpoint, next_replica_id, replica_id,
+};
 use crate::node::wait_for_status;
 
 /// Sets the addresses and the way in which the replica finds its cluster, and passes `settings` to
@@ -50,6 +52,11 @@ pub(super) fn configure<M: RawStateMachine>(
     }
     let builder = builder.address(&config.peer_address).config(settings);
     match join_at {
+        // A member that is alone records the URL with which it would bootstrap after a disk loss.
+        Some(addresses) if config.is_initialized => {
+            let initial = authority("--initial-advertise-peer-urls", &config.peer_url);
+            builder.members([(config.id, initial.unwrap_or(&config.peer_address))]).join(addresses)
+        }
         Some(addresses) => builder.join(addresses),
         None if config.joins => builder.members(members).idle(&config.peer_address),
         None => builder.members(members),

@@ -132,7 +132,8 @@ fn log_settings(config: &Config) {
         let dir = config.data_dir.display();
         tracing::info!(
             "{dir} already contains the data of member {id:x}, so the --initial-* flags are \
-             ignored; use `little-raft member` to change the membership or peer URLs"
+             ignored, except for the peer URL and token of a single server; use `little-raft \
+             member` to change the membership or peer URLs"
         );
     }
     let exposed = config.peer_addresses.iter().find(|address| !address.ip().is_loopback());

@@ -32,7 +32,7 @@ pub fn identity(server: &Server) -> Vec<String> {
     both.concat()
 }
 
-fn restore(file: &str, server: &Server) -> (Option<i32>, String, String) {
+pub fn restore(file: &str, server: &Server) -> (Option<i32>, String, String) {
     restore_with(file, server, &[])
 }
 
@@ -261,14 +261,19 @@ fn dry_run_creates_no_data_directory() {
     assert!(!Path::new(&one.flag("--data-dir")).exists());
 }
 
+/// A member whose flags name no peers records its token instead.
 #[test]
 fn restore_without_the_cluster_token_is_reported() {
     const WARNING: &str = "cluster token differs";
     let (mut one, _dir, file) = save_backup_and_kill();
     one.set_flag("--initial-cluster-token", "prod");
+    let alone = one.flag("--initial-cluster");
+    let with_peer = format!("{alone},other={}", free_url());
     for (flags, is_reported) in [(&["--initial-cluster-token=prod"][..], false), (&[], true)] {
         remove_data(&one);
+        one.set_flag("--initial-cluster", &alone);
         assert_eq!(restore_with(&file, &one, flags).0, Some(0));
+        one.set_flag("--initial-cluster", &with_peer);
         one.restart();
         retry(&one.client_url, &["get", "key"]);
         assert_eq!(one.logged().contains(WARNING), is_reported);

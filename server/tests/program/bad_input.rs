@@ -71,7 +71,6 @@ fn data_directory_overrides_initial_flags() {
         ("--initial-cluster", "nonsense".to_owned()),
         ("--initial-advertise-peer-urls", other_url.to_owned()),
         ("--initial-witnesses", "nobody".to_owned()),
-        // Another token is only accepted at the recorded address.
         ("--initial-advertise-peer-urls", server.flag("--initial-advertise-peer-urls")),
         ("--initial-cluster-token", "other".to_owned()),
     ];

@@ -52,6 +52,7 @@ mod rejoining;
 mod reserve;
 mod restore_signals;
 mod serve;
+mod sole_member;
 mod stale_state;
 mod terminal;
 mod tls;

@@ -26,11 +26,11 @@ use crate::ctl::{ctl, members, retry, text};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Rejoining needs a stable leader, which a shorter timeout prevents on a busy host.
-const TIMING: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout", "400"];
+pub const TIMING: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout", "400"];
 /// The start of the message that a member logs while it cannot enter a cluster.
 const WAITING: &str = "cannot enter a cluster yet";
 /// The exit code that systemd does not restart.
-const NEEDS_OPERATOR: Option<i32> = Some(3);
+pub const NEEDS_OPERATOR: Option<i32> = Some(3);
 
 fn data(server: &Server) -> PathBuf {
     server.flag("--data-dir").into()
@@ -40,12 +40,12 @@ fn member_file(server: &Server) -> PathBuf {
     data(server).with_extension("member")
 }
 
-fn peer_url(server: &Server) -> String {
+pub fn peer_url(server: &Server) -> String {
     server.flag("--initial-advertise-peer-urls")
 }
 
 /// Kills the server and removes its data directory and its member file. Returns their new location.
-fn detach_volume(server: &mut Server) -> TempDir {
+pub fn detach_volume(server: &mut Server) -> TempDir {
     server.kill();
     let volume = temp_dir();
     fs::rename(data(server), volume.path().join("data")).expect("directory should exist");
@@ -81,16 +81,16 @@ fn attach_volume(server: &mut Server, volume: &TempDir) {
     server.restart();
 }
 
-fn put(server: &Server, key: &str) {
+pub fn put(server: &Server, key: &str) {
     retry(&server.client_url, &["put", key, "x"]);
 }
 
-fn assert_has(server: &Server, key: &str) {
+pub fn assert_has(server: &Server, key: &str) {
     assert_eq!(retry(&server.client_url, &["get", key]), format!("{key}\nx\n"));
 }
 
 /// Waits until the server has caught up with a cluster of `count` voters and no learners.
-fn await_voters(server: &Server, count: usize) {
+pub fn await_voters(server: &Server, count: usize) {
     until("all members to be voters", || {
         retry(&server.client_url, &["get", "key"]);
         let rows = members(&server.client_url);
@@ -114,7 +114,7 @@ fn change_members(server: &Server, args: &[&str], is_done: impl Fn() -> bool) {
     });
 }
 
-fn exit_code(server: &mut Server) -> Option<i32> {
+pub fn exit_code(server: &mut Server) -> Option<i32> {
     until("the server to exit", || server.exit_status().is_some());
     server.exit_status().and_then(|status| status.code())
 }
@@ -202,7 +202,7 @@ fn with_moved_member() -> Vec<Server> {
 }
 
 /// Checks that the member `index` has the cluster's data, and that its vote counts.
-fn assert_rejoins(servers: &mut [Server], index: usize) {
+pub fn assert_rejoins(servers: &mut [Server], index: usize) {
     assert_has(&servers[index], "key");
     await_voters(&servers[index], 3);
     servers[(index + 1) % 3].kill();
