@@ -2,9 +2,15 @@
 
 use std::time::Duration;
 
+use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
+use littleraft_core::message::Body;
+use littleraft_core::{MemberId, Message, State};
+
 use super::fixture::{
-    Cluster, Journal, Node, REQUEST_TIMEOUT, SECOND, Settings, TICK, Tasks, TestDisk, id, outcome,
+    Cluster, Journal, Node, REQUEST_TIMEOUT, SECOND, Settings, TICK, Tasks, TestDisk, id,
+    initial_snapshot_meta, outcome,
 };
+use crate::config::addresses::token_hash;
 use crate::error::{ProposeError, Rejected, Unavailable, UnknownCause};
 use crate::replica::options::ProposeOptions;
 use crate::request::Committed;
@@ -96,4 +102,44 @@ fn last_error_of_the_transport_is_reported() {
     }
     assert_eq!(&*founder.status().disconnected[&id(1)], "no route");
     assert_eq!(joiner.count_warnings("(last error: 2: no route)"), 1);
+}
+
+/// A rejection because of the old token would stop the joining replica.
+#[test]
+fn joiner_waits_until_a_sole_member_has_recorded_its_token() {
+    let mut settings = Settings::default();
+    settings.config.token = "new".into();
+    let disk = TestDisk::of_member(MemberId::new(1, 1), &initial_snapshot_meta(1, 1));
+    let builder = Replica::builder(1).members([(1, "1")]);
+    let mut node = Node::new(builder, Journal::default, disk, &settings, Tasks::new(1, TICK));
+    // Persist the vote, but not the leader's first entry.
+    for held in [TaskKind::Log, TaskKind::Raft, TaskKind::Log] {
+        node.tasks.release(TaskKind::Log);
+        node.tasks.release(TaskKind::Raft);
+        node.tasks.hold(held);
+        node.run();
+    }
+    assert_eq!(node.status().state, State::Leader);
+
+    let request = JoinRequest {
+        address: "2".into(),
+        witness: false,
+        token_hash: Some(token_hash("new")),
+        may_add: true,
+        initial_members: Vec::new(),
+    };
+    node.replica.inbox().deliver(Message {
+        cluster: Message::NO_CLUSTER,
+        from: MemberId::new(2, 2),
+        to: MemberId::new(0, 0),
+        process: 1,
+        term: 0,
+        body: Body::Join(request.into()),
+    });
+    node.run();
+    let (_, message) = node.sent.try_recv().unwrap();
+    let Body::JoinReply(reply) = message.body else {
+        panic!("unexpected message: {message:?}");
+    };
+    assert_eq!(reply.outcome, JoinOutcome::Rejected(JoinRejection::InProgress));
 }
