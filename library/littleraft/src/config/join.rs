@@ -95,9 +95,9 @@ impl JoinSettings {
         let address = if self.address.is_empty() { &own.address } else { &self.address };
         let token = self.token_hash().unwrap_or(stored.token_hash);
         // If the settings are still the initial ones, an operator has set the recorded address.
-        if stored.settings_hash == settings_hash(token, &[Member::voter(self.id, address)])
-            || token == stored.token_hash && is_same_address(address, &own.address)
-        {
+        let is_unchanged =
+            stored.settings_hash == settings_hash(token, &[Member::voter(self.id, address)]);
+        if token == stored.token_hash && (is_unchanged || is_same_address(address, &own.address)) {
             return None;
         }
         // The cluster must block another bootstrap with the new settings. A restored or recovered

@@ -35,6 +35,7 @@ pub struct Config {
     ///
     /// A member that is alone, in its membership and its settings, records a new token or address.
     /// Any other refuses to start if its data directory has both another token and another address.
+    /// A new token does not isolate a copy of a data directory from its original.
     pub token: String,
     /// The initial members that are [witnesses](crate::membership::Witness). Use the same value on
     /// all replicas.

@@ -147,13 +147,47 @@ fn restart_with_unchanged_settings_keeps_a_changed_address() {
 }
 
 #[test]
+fn return_to_the_initial_token_is_recorded() {
+    let hosts = Hosts::new();
+    let start = |token| hosts.start(with_token(hosts.initial(1, 1), token));
+    let first = start("initial");
+    wait(first.change_members(MemberChange::new().set_address(1, hosts.address(5)))).unwrap();
+    stop([first]);
+    let first = start(NEW_TOKEN);
+    propose(&first, FIRST);
+    stop([first]);
+    let _first = start("initial");
+    hosts.try_start(with_token(hosts.joining(2, 1), "initial")).unwrap();
+}
+
+fn with_wildcard(hosts: &Hosts) -> Builder<Journal> {
+    hosts.builder(1).address("0.0.0.0:1").members([(1, "0.0.0.0:1")]).listen(hosts.address(1))
+}
+
+#[test]
+fn duplicate_with_a_wildcard_address_stops() {
+    let hosts = Hosts::tcp();
+    let first = hosts.start(with_wildcard(&hosts));
+    propose(&first, FIRST);
+    wait(first.change_members(MemberChange::new().set_address(1, hosts.address(1)))).unwrap();
+    let start_others = || [2, 3].map(|id| hosts.start(hosts.joining(id, 1)));
+    let others = start_others();
+    for _ in 0..2 {
+        others.iter().chain([&first]).for_each(await_healthy);
+    }
+    stop(others.into_iter().chain([first]));
+    hosts.wipe(1);
+    let duplicate = hosts.start(with_wildcard(&hosts));
+    propose(&duplicate, "duplicate");
+    let _others = start_others();
+    let reason = await_stop(&duplicate);
+    assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
+}
+
+#[test]
 fn wildcard_address_is_accepted_until_a_member_is_added() {
     let hosts = Hosts::tcp();
-    let wildcard = || {
-        let builder = hosts.builder(1).address("0.0.0.0:1").members([(1, "0.0.0.0:1")]);
-        builder.listen(hosts.address(1))
-    };
-    let first = hosts.start(wildcard());
+    let first = hosts.start(with_wildcard(&hosts));
     propose(&first, FIRST);
     let change = MemberChange::new().add_learner(2, hosts.address(2));
     let error = wait(first.change_members(change)).unwrap_err();
@@ -165,7 +199,7 @@ fn wildcard_address_is_accepted_until_a_member_is_added() {
     // The member uses its recorded address, even if its settings still have the wildcard.
     wait(first.change_members(MemberChange::new().set_address(1, hosts.address(1)))).unwrap();
     stop([first]);
-    let first = hosts.start(wildcard());
+    let first = hosts.start(with_wildcard(&hosts));
     await_healthy(&hosts.start(hosts.joining(3, 1)));
     assert!(first.status().moved.is_empty());
 }
