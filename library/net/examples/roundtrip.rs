@@ -81,7 +81,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         to: MemberId::new(2, 2),
         process: 1,
         term: 1,
-        body: Body::Forward(forward),
+        body: Body::Forward(vec![forward]),
     };
     let mut raw_times = Vec::new();
     let mut message_times = Vec::new();

@@ -9,7 +9,7 @@ use crate::Reason;
 /// The version of the handshake and frame formats, which is checked before anything else. It
 /// changes only for an incompatible change, and not for a field that is appended to a handshake
 /// message, because decoders ignore such fields.
-pub const WIRE_VERSION: u16 = 15;
+pub const WIRE_VERSION: u16 = 16;
 
 const GREETING_MAGIC: [u8; 4] = *b"LRhi";
 const ANSWER_MAGIC: [u8; 4] = *b"LRan";

@@ -118,10 +118,13 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::InstallSnapshot(chunk) => format!("InstallSnapshot {}", chunk.base.position),
         Body::InstallSnapshotReply(_) => "InstallSnapshot ok".into(),
         Body::BeginLogAfter(base) => format!("BeginLogAfter {}", base.position),
-        Body::Forward(forward) if forward.proposal.kind == EntryKind::Membership => {
-            "Forward membership change".into()
+        Body::Forward(forwards) => {
+            let proposals = forwards.iter().map(|forward| match forward.proposal.kind {
+                EntryKind::Membership => "membership change".into(),
+                _ => payload(&forward.proposal.payload),
+            });
+            format!("Forward {}", proposals.collect::<Vec<_>>().join(", "))
         }
-        Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
         Body::ForwardRejected(_, reason) => format!("Forward rejected: {}", rejection(reason)),
         Body::Removed { committed, is_replaced } => {
             let kind = if *is_replaced { "Replaced" } else { "Removed" };

@@ -294,7 +294,11 @@ impl Generator {
                     _ => SnapshotOutcome::Rejected,
                 },
             }),
-            6 => Body::Forward(Forward { number: self.number(), proposal: self.proposal() }),
+            6 => Body::Forward(
+                (0..self.below(20))
+                    .map(|_| Forward { number: self.number(), proposal: self.proposal() })
+                    .collect(),
+            ),
             7 => Body::ForwardRejected(self.number(), self.rejection()),
             8 => Body::ReadIndex(ReadRound(self.number())),
             9 => Body::ReadIndexReply {
@@ -514,7 +518,7 @@ fn message_encoding_is_stable() {
         }),
     };
     let expected = [
-        "cd86",         // version, six fields
+        "ce86",         // version, six fields
         "09",           // cluster
         "820218f0",     // from
         "820318f1",     // to
@@ -601,8 +605,8 @@ fn errors_name_the_unknown_value() {
     let mut message = Generator::with_seed(6).message().to_bytes().to_vec();
     message[0] += 1;
     let error = Message::from_bytes(message.into()).unwrap_err().to_string();
-    assert!(error.starts_with("unexpected tag 14"), "{error}");
-    assert!(error.contains("expected tag 13"), "{error}");
+    assert!(error.starts_with("unexpected tag 15"), "{error}");
+    assert!(error.contains("expected tag 14"), "{error}");
 }
 
 /// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove a member.
@@ -665,7 +669,9 @@ fn decoded_payload_shares_input_buffer() {
                 entries.map(|entry| entry.payload.clone()).collect()
             }
             Body::InstallSnapshot(chunk) => vec![chunk.data],
-            Body::Forward(forward) => vec![forward.proposal.payload],
+            Body::Forward(forwards) => {
+                forwards.into_iter().map(|forward| forward.proposal.payload).collect()
+            }
             Body::Query(_, payload) | Body::QueryReply(_, Some(payload)) => vec![payload],
             _ => Vec::new(),
         };

@@ -312,7 +312,7 @@ impl Generator {
             Some(Body::RequestVote(vote)) => vote.rpc_id.0,
             Some(Body::AppendEntries(append)) => append.header.rpc_id.0,
             Some(Body::InstallSnapshot(chunk)) => chunk.rpc_id,
-            Some(Body::Forward(forward)) => forward.number,
+            Some(Body::Forward(forwards)) => forwards[0].number,
             Some(Body::ReadIndex(round)) => round.0,
             Some(Body::Query(number, _)) => *number,
             _ => self.number(1),
@@ -383,10 +383,10 @@ impl Generator {
                     _ => SnapshotOutcome::Rejected,
                 },
             }),
-            8 => Body::Forward(Forward {
+            8 => Body::Forward(vec![Forward {
                 number,
                 proposal: Proposal::command(Bytes::from_static(b"x")),
-            }),
+            }]),
             9 => Body::ForwardRejected(number, Rejection::Busy),
             _ => match self.below(11) {
                 0 => Body::ReadIndex(ReadRound(number)),

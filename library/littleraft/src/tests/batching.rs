@@ -1,4 +1,4 @@
-//! A leader that collects commands while its previous batch is in flight.
+//! A replica that collects commands while its previous batch is in flight.
 
 use std::io;
 
@@ -81,4 +81,47 @@ fn stop_does_not_overtake_collected_commands() {
     node.tasks.release(TaskKind::Log);
     assert_eq!(cluster.wait(stop), Ok(()));
     assert_eq!(cluster.propose(follower, "third"), Ok(3));
+}
+
+#[test]
+fn read_does_not_end_a_batch() {
+    let (mut cluster, leader, _) = start_collecting();
+    let node = &mut cluster.nodes[leader];
+    let _read = node.replica.read(|_| ());
+    assert_eq!(append(node, "second"), 0);
+}
+
+/// The second caller starts late, and both propose again after each response.
+#[test]
+fn callers_share_their_commits() {
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    let node = &mut cluster.nodes[node];
+    let mut pending = Vec::new();
+    let mut answered = Vec::new();
+    for _ in 0..5 {
+        node.tasks.hold(TaskKind::Log);
+        while pending.len() < 2 {
+            pending.push(node.propose("x"));
+            node.run();
+        }
+        node.advance(TICK);
+        node.tasks.release(TaskKind::Log);
+        node.run();
+        answered.push(pending.extract_if(.., |pending| pending.is_ready()).count());
+    }
+    assert_eq!(answered, [1, 2, 2, 2, 2]);
+}
+
+#[test]
+fn follower_forwards_a_batch_in_one_message() {
+    let (mut cluster, _, follower) = Cluster::start();
+    let node = &mut cluster.nodes[follower];
+    let large = "x".repeat(200 << 10);
+    let _pending = ["a", "b", &large, &large, "c"].map(|command| node.propose(command));
+    node.run();
+    let counts = node.take_sent().into_iter().filter_map(|body| match body {
+        Body::Forward(forwards) => Some(forwards.len()),
+        _ => None,
+    });
+    assert_eq!(counts.collect::<Vec<_>>(), [3, 2]);
 }

@@ -40,6 +40,8 @@ impl Follower {
     fn propose(&mut self, command: &'static str) -> Pending<(), ProposeError> {
         let pending = self.node.propose(command);
         self.node.run();
+        // End the wait for the previous batch.
+        self.node.advance(5 * TICK);
         pending
     }
 
@@ -50,9 +52,9 @@ impl Follower {
             .node
             .take_sent()
             .into_iter()
-            .filter_map(|body| match body {
-                Body::Forward(forward) => Some(forward),
-                _ => None,
+            .flat_map(|body| match body {
+                Body::Forward(forwards) => forwards,
+                _ => Vec::new(),
             })
             .collect();
         let payloads: Vec<_> = forwards.iter().map(|forward| &forward.proposal.payload).collect();

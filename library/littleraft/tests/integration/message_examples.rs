@@ -191,7 +191,7 @@ fn requests() -> Vec<Body> {
         ..Proposal::new(EntryKind::Membership, crc32c::crc32c(&payload), payload)
     };
     vec![
-        Body::Forward(Forward { number: 87, proposal }),
+        Body::Forward(vec![Forward { number: 87, proposal }]),
         Body::ReadIndex(ReadRound(88)),
         Body::ReadIndexReply { round: ReadRound(89), index: Index(90) },
         Body::Query(91, "92".into()),

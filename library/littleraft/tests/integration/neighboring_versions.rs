@@ -22,7 +22,7 @@ const NEW_FIELD: u64 = 20;
 
 /// The next version's [`Message`].
 #[derive(Encode, Decode)]
-#[cbor(context_bound = "AsRef<Bytes>", tag(13))]
+#[cbor(context_bound = "AsRef<Bytes>", tag(14))]
 struct NextMessage {
     #[n(0)]
     cluster: u64,

@@ -117,23 +117,24 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
         to: MemberId::new(to, to),
         process: 1,
         term: 1,
-        body: Body::Forward(Forward { number, proposal }),
+        body: Body::Forward(vec![Forward { number, proposal }]),
     }
 }
 
 fn payload(message: &Message) -> Bytes {
+    forward(message).map(|forward| forward.proposal.payload.clone()).unwrap_or_default()
+}
+
+fn forward(message: &Message) -> Option<&Forward> {
     match &message.body {
-        Body::Forward(forward) => forward.proposal.payload.clone(),
-        _ => Bytes::new(),
+        Body::Forward(forwards) => forwards.first(),
+        _ => None,
     }
 }
 
 /// Reconstructs the message that was originally sent, using the number and length of the received
 /// message.
 fn as_sent(arrived: &Message, to: u64) -> Message {
-    let number = match &arrived.body {
-        Body::Forward(forward) => forward.number,
-        _ => 0,
-    };
+    let number = forward(arrived).map_or(0, |forward| forward.number);
     message(to, number, payload(arrived).len())
 }
