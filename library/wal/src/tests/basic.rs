@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use littleraft_core::{LogId, Restored};
+use littleraft_core::{LogId, Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
@@ -95,4 +95,23 @@ fn base_at_index_zero_survives_restarts_and_new_segments() {
     }
     let first = Path::new(DIR).join("0000000000000001.wal");
     assert!(!disk.paths().contains(&first), "the first segment should have been dropped");
+}
+
+#[test]
+fn segments_are_zero_filled_only_for_small_batches() {
+    let amplification = |payload_bytes: usize| {
+        let disk = Arc::new(TestDisk::default());
+        let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+        let (mut wal, _) =
+            Wal::open(disk.clone(), Path::new(DIR), options, &identity()).expect("opens");
+        let count = (8 << 20) / payload_bytes as u64;
+        for index in 1..=count {
+            let entries = [entry(index, 1, &vec![1; payload_bytes])].into();
+            wal.append(&[&Write { entries, ..write(index, 1, 1) }]).expect("appends");
+            wal.maintenance().expect("maintains");
+        }
+        disk.written() as f64 / f64::from(8 << 20)
+    };
+    let [small, large] = [8 << 10, 64 << 10].map(amplification);
+    assert!(small > 2.0 && large < 1.3, "{small}, {large}");
 }
