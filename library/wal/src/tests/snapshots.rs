@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use littleraft_core::{LogId, SnapshotMeta};
 
-use super::disk::TestDisk;
+use super::disk::{Op, TestDisk};
 use super::harness::write_with_base;
 use crate::{Disk, Error, SnapshotStore, SnapshotWriter};
 
@@ -63,6 +63,14 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
         chunks.extend_from_slice(&chunk);
     }
     assert_eq!(chunks, content(30));
+}
+
+#[test]
+fn large_snapshot_is_synced_in_steps() {
+    let disk = Arc::new(TestDisk::default());
+    save(&store(&disk), 1, &vec![0; 17 << 20]).expect("saves");
+    let syncs = disk.take_ops().into_iter().filter(|op| matches!(op, Op::Sync(_)));
+    assert_eq!(syncs.count(), 3);
 }
 
 #[test]
