@@ -3,12 +3,32 @@
 use littleraft_core::Change;
 use littleraft_core::message::MessageClass;
 
-use super::fixture::{Cluster, SECOND, Store, TICK, id, voter};
+use super::fixture::{Cluster, Operation, SECOND, Store, TICK, id, voter};
 use crate::runtime::host::TaskKind;
 use crate::status::Event;
 
 fn snapshots_taken(cluster: &Cluster, node: usize) -> usize {
     cluster.nodes[node].count_events(|event| matches!(event, Event::SnapshotTaken(_)))
+}
+
+#[test]
+fn only_the_first_long_pause_for_a_snapshot_is_logged() {
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    for (pause, warnings) in [(SECOND / 5, 0), (SECOND / 2, 1), (SECOND / 2, 1)] {
+        cluster.nodes[node].tasks.host.set_cost(Operation::Snapshot, pause);
+        cluster.write_and_snapshot(node);
+        assert_eq!(cluster.nodes[node].count_warnings("clone_for_snapshot"), warnings);
+    }
+    assert_eq!(cluster.nodes[node].count_warnings("500 ms"), 1);
+}
+
+#[test]
+fn long_pause_for_an_export_is_logged() {
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    cluster.nodes[node].tasks.host.set_cost(Operation::Snapshot, SECOND / 2);
+    let export = cluster.nodes[node].replica.export_snapshot();
+    cluster.until(|_| export.is_ready());
+    assert_eq!(cluster.nodes[node].count_warnings("clone_for_snapshot"), 1);
 }
 
 #[test]
