@@ -1,37 +1,89 @@
-//! Measures the peak memory of a replica that takes snapshots of a 500 MB state. Needs Linux.
+//! Measures the peak memory and the maximum write latency of a replica that takes snapshots of a
+//! large map. Needs Linux.
 //!
-//! `snapshot_memory [--rounds 3] [--dir path] [--json]`
+//! `snapshot_memory [--mode persistent|unverified|clone|plain] [--megabytes 1000] [--rounds 3]
+//! [--dir path] [--json]`
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fs;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
+use imbl::OrdMap;
 use littleraft::config::Config;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
 use littleraft_benches::{Bound, Options, Report, Spread, temp_dir_in};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const VALUE_BYTES: usize = 250;
 const VALUES_PER_COMMAND: u64 = 2_000;
-const COMMANDS: u64 = 1_000;
+const LATENCY_MAX_MS: f64 = 100.0;
+const WRITE_INTERVAL: Duration = Duration::from_millis(1);
+/// How long writes continue after a snapshot, because old files are deleted in the background.
+const CLEANUP_TIME: Duration = Duration::from_secs(2);
 
-#[derive(Default, Serialize, Deserialize)]
-struct Store(BTreeMap<u64, String>);
+type Pair = (u64, String);
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-impl StateMachine for Store {
-    type Command = Vec<(u64, String)>;
+trait Map: Extend<Pair> + Clone + Default + Serialize + DeserializeOwned + Send + 'static {}
+impl Map for BTreeMap<u64, String> {}
+impl Map for OrdMap<u64, String> {}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Store<M, const CLONES: bool, const VERIFIES: bool = true>(M);
+
+impl<M: Map, const CLONES: bool, const VERIFIES: bool> StateMachine for Store<M, CLONES, VERIFIES> {
+    type Command = Vec<Pair>;
     type Response = ();
+
+    const VERIFY_SNAPSHOTS: bool = VERIFIES;
 
     fn apply(&mut self, pairs: Self::Command, _: &Context) {
         self.0.extend(pairs);
     }
+
+    fn clone_for_snapshot(&self) -> Option<Self> {
+        CLONES.then(|| self.clone())
+    }
 }
 
-fn main() -> Result<ExitCode, Box<dyn Error>> {
+/// One value per round. Memory is a multiple of the size of the data.
+#[derive(Default)]
+struct Samples {
+    peak_memory: Vec<f64>,
+    snapshot_latency_ms: Vec<f64>,
+    idle_latency_ms: Vec<f64>,
+}
+
+fn main() -> Result<ExitCode> {
     let options = Options::from_command_line();
+    let mode = options.or("--mode", "persistent".to_owned());
+    let (samples, memory_max) = match mode.as_str() {
+        "plain" => (measure::<Store<BTreeMap<_, _>, false>>(&options)?, 3.1),
+        "clone" => (measure::<Store<BTreeMap<_, _>, true>>(&options)?, 4.5),
+        "persistent" => (measure::<Store<OrdMap<_, _>, true>>(&options)?, 3.5),
+        "unverified" => (measure::<Store<OrdMap<_, _>, true, false>>(&options)?, 2.0),
+        _ => return Err(format!("unknown mode: {mode}").into()),
+    };
+    let mut report = Report::new("snapshot_memory", &options);
+    let memory = Spread::of(&samples.peak_memory);
+    report.check("peak memory", "times the data", memory, Bound::AtMost(memory_max));
+    report.figure("maximum latency without a snapshot", "ms", Spread::of(&samples.idle_latency_ms));
+    let name = "maximum latency during a snapshot";
+    let latency = Spread::of(&samples.snapshot_latency_ms);
+    match mode.as_str() {
+        "persistent" | "unverified" => {
+            report.check(name, "ms", latency, Bound::AtMost(LATENCY_MAX_MS))
+        }
+        _ => report.figure(name, "ms", latency),
+    }
+    Ok(report.finish())
+}
+
+fn measure<S: StateMachine<Command = Vec<Pair>> + Default>(options: &Options) -> Result<Samples> {
     let dir = temp_dir_in(options.find("--dir"));
     let mut config = Config::default();
     config.timeout = Duration::from_secs(300);
@@ -40,35 +92,52 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         .cluster(MemoryCluster::new().link(1))
         .config(config)
         .data_dir(dir.path().join("1"))
-        .start(Store::default)?;
+        .start(S::default)?;
 
+    let megabytes: u64 = options.or("--megabytes", 1_000);
+    let keys = megabytes * 1_000_000 / VALUE_BYTES as u64;
+    let mut samples = Samples::default();
     // Later rounds reveal memory that the allocator has kept from an earlier snapshot.
-    let mut peaks = Vec::new();
     for _ in 0..options.or("--rounds", 3) {
-        write_all_keys(&replica)?;
-        replica.take_snapshot().wait()?;
-        peaks.push(peak_megabytes()?);
+        for first in (0..keys).step_by(VALUES_PER_COMMAND as usize) {
+            replica.propose((first..first + VALUES_PER_COMMAND).map(pair).collect()).wait()?;
+        }
+        let snapshot = replica.take_snapshot();
+        let saving = max_latency_ms(&replica, keys, |_| snapshot.is_ready())?;
+        snapshot.wait()?;
+        let write_briefly = || max_latency_ms(&replica, keys, |elapsed| elapsed > CLEANUP_TIME);
+        samples.snapshot_latency_ms.push(saving.max(write_briefly()?));
+        samples.idle_latency_ms.push(write_briefly()?);
+        samples.peak_memory.push(peak_megabytes()? / megabytes as f64);
     }
     replica.stop().wait()?;
     dir.close()?;
-
-    let mut report = Report::new("snapshot_memory", &options);
-    let target = Bound::AtMost(1_540.0);
-    report.check("peak memory", "MB", Spread::of(&peaks), target);
-    Ok(report.finish())
+    Ok(samples)
 }
 
-fn write_all_keys(replica: &Replica<Store>) -> Result<(), Box<dyn Error>> {
-    for command in 0..COMMANDS {
-        let keys = command * VALUES_PER_COMMAND..(command + 1) * VALUES_PER_COMMAND;
-        let pairs = keys.map(|key| (key, "x".repeat(VALUE_BYTES)));
-        replica.propose(pairs.collect()).wait()?;
+fn pair(key: u64) -> Pair {
+    (key, "x".repeat(VALUE_BYTES))
+}
+
+/// Overwrites scattered keys, one at a time, until `is_done` accepts the elapsed time.
+fn max_latency_ms(
+    replica: &Replica<impl StateMachine<Command = Vec<Pair>>>,
+    keys: u64,
+    is_done: impl Fn(Duration) -> bool,
+) -> Result<f64> {
+    let started_at = Instant::now();
+    let mut max = Duration::ZERO;
+    while !is_done(started_at.elapsed()) {
+        let sent_at = Instant::now();
+        replica.propose(vec![pair(fastrand::u64(..keys))]).wait()?;
+        max = max.max(sent_at.elapsed());
+        thread::sleep(WRITE_INTERVAL);
     }
-    Ok(())
+    Ok(max.as_secs_f64() * 1e3)
 }
 
 /// Returns the highest resident set size of this process so far.
-fn peak_megabytes() -> Result<f64, Box<dyn Error>> {
+fn peak_megabytes() -> Result<f64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
     let kibibytes: f64 = words.nth(1).ok_or("no peak is reported")?.parse()?;
