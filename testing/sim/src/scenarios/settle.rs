@@ -87,7 +87,7 @@ pub(super) fn unsettled_reason(world: &World<'_, impl Simulated>) -> Option<Stri
 }
 
 /// Returns a voter with a higher priority than the leader's.
-fn preferred_voter(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
+pub(super) fn preferred_voter(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
     let leader = world.hosts[&world.leader()?].running.as_ref()?.raft();
     let members = leader.membership();
     let ours = members.member(leader.config().id.replica)?.priority;

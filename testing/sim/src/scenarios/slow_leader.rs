@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::settle::leader_of_full_voters;
+use super::settle::{leader_of_full_voters, preferred_voter};
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
 use crate::fault::Fault;
@@ -21,6 +21,10 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = leader_of_full_voters(world)? else {
         return Ok(());
     };
+    // After an election that differing timeouts have caused, a priority may move leadership.
+    if preferred_voter(world).is_some() {
+        return Ok(());
+    }
     // Earlier faults may have left the members with different timeouts.
     for id in world.members() {
         world.set_own_timing(id, world.settings.timing);
