@@ -79,8 +79,14 @@ fn encode_as_next_version(message: &Message) -> Bytes {
             add_field(&mut bytes, &[5, 1, 0, 4, entry]).expect("entry should be a struct");
         }
     }
-    // The first field of the body's variant is a struct in most kinds of messages.
-    add_field(&mut bytes, &[5, 1, 0]);
+    if let Body::Forward(forwards) = &message.body {
+        for forward in 0..forwards.len() as u64 {
+            add_field(&mut bytes, &[5, 1, 0, forward]).expect("forward should be a struct");
+        }
+    } else {
+        // The first field of the body's variant is a struct in most kinds of messages.
+        add_field(&mut bytes, &[5, 1, 0]);
+    }
     for path in [&[5, 1][..], &[1], &[]] {
         add_field(&mut bytes, path).expect("value should be a struct");
     }
