@@ -265,6 +265,8 @@ fn cheap_commands_take_one_round_trip_on_a_long_link() {
     cluster.delay = Box::new(|_| 75 * TICK);
     let client = Client { count: 100, interval: 20 * TICK, ..Client::light(leader) };
     run(&mut cluster, [client], 2);
+    // A pause of a few seconds must not restart the growth of the window.
+    cluster.advance(3 * SECOND);
     let [outcomes] = run(&mut cluster, [client], 6);
     outcomes.assert_served_within(170 * TICK);
 }

@@ -28,6 +28,8 @@ const ROUND_TRIP_STEP: Duration = Duration::from_millis(50);
 const WINDOW_MIN: usize = 8;
 /// The factor by which a full window grows when all its commands have been applied.
 const GROWTH: usize = 4;
+/// The number of round trips for which an unused window is kept, since regrowing it takes several.
+const UNUSED_ROUND_TRIPS: u32 = 50;
 
 /// The time limits of a command.
 #[derive(Clone, Copy, Default)]
@@ -119,12 +121,12 @@ impl Backlog {
         self.window = self.window.min(affordable).max(WINDOW_MIN);
     }
 
-    /// Shrinks the window if it has been mostly unused for an election timeout, which is several
-    /// round trips. The next burst may cost much more.
+    /// Shrinks a mostly unused window, because the next burst may cost much more.
     pub(super) fn expire_window(&mut self, core: &Core, uncommitted: usize, unsent: usize) {
         let now = core.now.monotonic;
         let own = self.committed.len() + uncommitted;
-        if now >= self.used_at + core.raft.election_timeout() {
+        let unused_max = core.raft.election_timeout().max(UNUSED_ROUND_TRIPS * self.round_trip);
+        if now >= self.used_at + unused_max {
             self.window = self.window.min(2 * own).max(WINDOW_MIN);
         }
         if own + unsent >= self.window / GROWTH {
