@@ -84,6 +84,12 @@ impl Raft {
         self.server.membership()
     }
 
+    /// Returns the membership that was in effect at `index`, unless that has been compacted.
+    pub fn membership_at(&self, index: u64) -> Option<&Membership> {
+        let log = &self.server.log;
+        (Index(index) >= log.base_index()).then(|| log.membership_at(Index(index)))
+    }
+
     /// Returns the committed membership, and a position that a new member must not vote below.
     pub fn committed_membership(&self) -> SnapshotMeta {
         let mut committed = self.server.log.base_at(self.server.commit_index);

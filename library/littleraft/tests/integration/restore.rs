@@ -4,10 +4,12 @@ use littleraft::Replica;
 use littleraft::error::{JoinError, JoinRejection, StartError};
 use littleraft::membership::MemberChange;
 use littleraft::raw::{DurableStateMachine, Encoding};
+use littleraft_core::message::Body;
 use littleraft_test_support::copy_dir;
 use littleraft_tools::RecoverError;
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
+use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_joining, await_rejection, await_voters, with_token};
 use crate::common::store::{Mode, Store, total};
 use crate::common::{stop, wait};
@@ -73,6 +75,23 @@ fn restored_founder_sends_the_backup_to_empty_members() {
     let replicas = [start(&hosts, 1), second, third];
     assert_eq!(replicas.each_ref().map(total), [RESTORED; 3]);
     assert_eq!(replicas.map(|replica| replica.status().cluster_id), [Some(cluster); 3]);
+}
+
+/// The backup's own membership lists no data directories, so a member with only that membership
+/// could neither be elected nor address the others.
+#[test]
+fn snapshot_of_a_backup_lists_the_directories_of_the_members() {
+    let hosts = Hosts::new();
+    restore(&hosts, 1, 3, "backup");
+    let link = Filter::new(hosts.hub().transport(1), |body| match body {
+        Body::InstallSnapshot(chunk) => {
+            chunk.base.membership.members.iter().all(|member| member.directory_id.is_some())
+        }
+        _ => true,
+    });
+    let founder = hosts.start_store(with_token(hosts.initial(1, 3).cluster(link), TOKEN));
+    let replicas = [founder, start(&hosts, 2), start(&hosts, 3)];
+    assert_eq!(replicas.each_ref().map(total), [RESTORED; 3]);
 }
 
 #[test]
