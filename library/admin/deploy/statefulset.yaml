@@ -83,6 +83,7 @@ spec:
               value: registry-1.$(PEERS),registry-2.$(PEERS),registry-3.$(PEERS)
             - name: RAFT_ADDRESS
               value: registry-$(ID).$(PEERS)
+            # In an IPv6 cluster, use [::] instead of 0.0.0.0.
             - {name: RAFT_LISTEN, value: "0.0.0.0:7000"}
             - {name: HTTP_LISTEN, value: "0.0.0.0:8000"}
             - {name: ADMIN_LISTEN, value: "0.0.0.0:9000"}

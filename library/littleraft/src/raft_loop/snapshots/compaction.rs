@@ -11,9 +11,9 @@ use crate::config::Retention;
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: u64 = 4 << 20;
 
-/// A follower that is catching up.
+/// The position of a follower that is catching up.
 #[derive(Clone, Copy)]
-pub(crate) struct LaggingFollower {
+pub(crate) struct CatchUpPosition {
     /// The index after which the follower needs entries.
     pub index: u64,
     /// The number of bytes of the latest snapshot that the follower has stored.
@@ -136,7 +136,7 @@ impl Compaction {
     /// snapshot after another.
     pub(crate) fn take_due(
         &mut self,
-        followers: impl Iterator<Item = LaggingFollower>,
+        followers: impl Iterator<Item = CatchUpPosition>,
     ) -> Option<u64> {
         let needed = followers.map(|follower| {
             let floor = self.sample_before(self.max_retained_bytes(follower));
@@ -153,7 +153,7 @@ impl Compaction {
     /// Returns the maximum number of bytes to retain for a follower. The limit increases by the
     /// number of snapshot bytes that the follower has received, because the log is not expected to
     /// grow faster than the snapshot is transferred.
-    fn max_retained_bytes(&self, follower: LaggingFollower) -> u64 {
+    fn max_retained_bytes(&self, follower: CatchUpPosition) -> u64 {
         let wanted = follower.snapshot_bytes.saturating_add(self.config.catch_up_bytes);
         // Limit the retained entries to the remaining free space, so that they use at most half of
         // the space that would otherwise be free.
@@ -223,7 +223,7 @@ mod tests {
         compaction: &mut Compaction,
         entries: impl IntoIterator<Item = u64>,
         bytes: usize,
-        follower: Option<LaggingFollower>,
+        follower: Option<CatchUpPosition>,
     ) -> u64 {
         for index in entries {
             compaction.record_applied(index, bytes);
@@ -234,8 +234,8 @@ mod tests {
     }
 
     /// Returns a follower that has received `snapshot_bytes` of a snapshot, and no entries.
-    fn receiving(snapshot_bytes: usize) -> Option<LaggingFollower> {
-        Some(LaggingFollower { index: 0, snapshot_bytes: snapshot_bytes as u64 })
+    fn receiving(snapshot_bytes: usize) -> Option<CatchUpPosition> {
+        Some(CatchUpPosition { index: 0, snapshot_bytes: snapshot_bytes as u64 })
     }
 
     #[test]

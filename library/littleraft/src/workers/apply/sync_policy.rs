@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::Duration;
 
-use super::replay::{REPLAY_TIME_MAX, Replay};
+use super::replay::{REPLAY_TIME_MAX, ReplayCost};
 use crate::config::{Config, Retention};
 use crate::error::StopReason;
 use crate::state_machine::raw::RawStateMachine;
@@ -25,10 +25,10 @@ const NOT_SYNCED: &str = "the state machine does not become durable, so the log 
 pub(super) struct SyncPolicy {
     retention: Retention,
     /// The entries that were applied since the durable index was last read.
-    new: Replay,
+    new: ReplayCost,
     /// The last known durable index, and the entries that were applied since it advanced.
     durable: u64,
-    unsynced: Replay,
+    unsynced: ReplayCost,
     has_warned: bool,
     /// The index of a received snapshot, which is removed once that index is durable.
     received: Option<u64>,
@@ -45,9 +45,9 @@ impl SyncPolicy {
     ) -> Self {
         let mut policy = Self {
             retention: config.retention(),
-            new: Replay::default(),
+            new: ReplayCost::default(),
             durable: 0,
-            unsynced: Replay::default(),
+            unsynced: ReplayCost::default(),
             has_warned: false,
             received: storage.snapshot.as_ref().map(|base| base.position.index),
             files: storage.files.clone(),
@@ -58,7 +58,7 @@ impl SyncPolicy {
     }
 
     pub(super) fn record_install(&mut self, index: u64) {
-        self.new = Replay::default();
+        self.new = ReplayCost::default();
         self.durable = index;
         self.received = Some(index);
     }
@@ -66,7 +66,7 @@ impl SyncPolicy {
     pub(super) fn record_applied<M: RawStateMachine>(
         &mut self,
         state: &mut ReplicatedState<M>,
-        slice: Replay,
+        slice: ReplayCost,
         free_bytes: Option<u64>,
     ) -> Result<(), StopReason> {
         let Retention { tail_entries, tail_bytes, .. } = self.retention;
@@ -96,7 +96,7 @@ impl SyncPolicy {
         let previous = self.durable;
         self.durable = state.durable_index();
         if self.durable > previous {
-            self.unsynced = Replay::default();
+            self.unsynced = ReplayCost::default();
             if mem::take(&mut self.has_warned) {
                 self.workers.status.set_snapshot_error(None);
             }

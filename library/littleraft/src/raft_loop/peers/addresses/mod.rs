@@ -162,8 +162,9 @@ impl AddressBook {
             member
                 .is_some_and(|member| [member.role, member.next_role].contains(&Some(Role::Voter)))
         };
+        let pings_all = is_voter(self.id);
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.recorded().is_some()) {
-            if !(is_voter(self.id) || is_voter(*id) || peer.is_in_doubt()) {
+            if !(pings_all || is_voter(*id) || peer.is_in_doubt()) {
                 continue;
             }
             targets.extend(peer.begin_round(now, timeout).into_iter().map(|at| (*id, at)));
