@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
+use crate::extensions::health::could_take_over;
 use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
 use crate::{Config, Index, Instant, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
@@ -24,6 +25,8 @@ pub struct Follower {
     pub snapshot_bytes: u64,
     /// Whether the follower lacks entries, and has made no progress for five election timeouts.
     pub is_stalled: bool,
+    /// Whether the follower could become the leader once it has caught up.
+    pub is_eligible_to_lead: bool,
     /// When the oldest data in flight would arrive at the lowest supported bandwidth.
     pub transfer_until: Instant,
     /// The follower's effective election timeout.
@@ -162,6 +165,7 @@ impl Raft {
             snapshot_bytes: peer.pipeline.snapshot_bytes(),
             is_stalled: peer.match_index < self.server.log.last_index()
                 && peer.link.is_stalled(&self.server),
+            is_eligible_to_lead: could_take_over(&self.server, id, peer),
             transfer_until: peer.link.transfer_until(),
             election_timeout: peer.link.timeout(&self.server),
         })

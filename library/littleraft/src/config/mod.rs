@@ -108,10 +108,11 @@ pub struct Config {
     /// above which proposals are rejected as [`Busy`](crate::error::Unavailable::Busy). Defaults to
     /// 64 MiB. Use the same value on all replicas.
     pub uncommitted_bytes: usize,
-    /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
+    /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB. A group of
+    /// `littleraft-groups` caches at most 128 KiB.
     pub cache_bytes: usize,
     /// The size of a file of the write-ahead log, in bytes. Some files are always
-    /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness.
+    /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness or a group.
     pub segment_bytes: Option<u64>,
 
     /// How often replicas compare their [digests](crate::StateMachine::digest) while the state

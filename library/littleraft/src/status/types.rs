@@ -156,6 +156,9 @@ pub struct Follower {
     pub snapshot_bytes: u64,
     /// Whether the follower lacks entries, and has made no progress for five election timeouts.
     pub is_stalled: bool,
+    /// Whether the follower could become the leader: it is a voter and not a witness, its disk is
+    /// not full, and applying is not paused.
+    pub is_eligible_to_lead: bool,
     /// The latest round-trip time to the follower, which is measured about once per second.
     pub round_trip: Option<Duration>,
 }

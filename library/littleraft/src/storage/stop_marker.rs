@@ -16,6 +16,7 @@ const DUPLICATE: &str = "duplicate";
 const DIVERGED: &str = "diverged";
 
 /// The location of the file that records why a replica must not start again.
+#[derive(Clone)]
 pub struct StopMarker {
     /// The file system.
     pub disk: Arc<dyn Disk>,

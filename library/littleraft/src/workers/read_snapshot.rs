@@ -89,7 +89,7 @@ impl OutgoingSnapshot {
         let (passes, mut requests) = channel();
         let (close, closed) = oneshot::channel();
         let own_workers = workers.clone();
-        workers.spawn(TaskKind::ReadSnapshot, async move || {
+        workers.spawn(TaskKind::ReadSnapshot, async move {
             while requests.ready().await
                 && let Some((skip, chunks)) = { requests.take_all().pop() }
             {

@@ -56,9 +56,7 @@ enum Sink {
 impl SnapshotReceiver {
     /// Starts a worker that stores chunks until a snapshot is complete or abandoned.
     pub(crate) fn spawn(&self, chunks: Chunks) {
-        let receiver = self.clone();
-        if let Err(error) =
-            self.workers.spawn(TaskKind::ReceiveSnapshot, async move || receiver.run(chunks).await)
+        if let Err(error) = self.workers.spawn(TaskKind::ReceiveSnapshot, self.clone().run(chunks))
         {
             self.workers.warn(format!("cannot receive a snapshot: {error}"));
         }
@@ -137,7 +135,7 @@ impl SnapshotReceiver {
         let (sender, chunks) = mpsc::channel(STAGED_CHUNKS_MAX);
         let (result, placeholder) = oneshot::channel();
         let has_threads = self.workers.host.has_threads();
-        self.workers.spawn(TaskKind::StageSnapshot, async move || {
+        self.workers.spawn(TaskKind::StageSnapshot, async move {
             let mut stream = ChunkReader { chunks, chunk: Bytes::new() };
             if !has_threads {
                 // A stager that blocks would never be resumed, so it starts with the whole stream.

@@ -64,6 +64,9 @@ struct Rounds {
     /// Since when no peer has replied, and whether that has lasted for [`FALLBACK_DELAY`].
     silent_since: Option<Instant>,
     has_fallen_back: bool,
+    /// The number of intervals until the next round, which grows with each round up to a limit.
+    factor: u32,
+    max_factor: u32,
 }
 
 impl Rounds {
@@ -73,20 +76,21 @@ impl Rounds {
         if now < self.next {
             return false;
         }
-        self.next = now + INTERVAL;
+        self.factor = self.max_factor.min(self.factor + 1);
+        self.next = now + self.factor * INTERVAL;
         now >= self.first
     }
 }
 
 impl Joiner {
     /// Returns a joiner that has not sent a request yet.
-    pub(super) fn new(own: Applicant, process: u64) -> Self {
+    pub(super) fn new(own: Applicant, process: u64, interval_factor: u32) -> Self {
         Self {
             bootstrap: Bootstrap::new(&own),
             own,
             process,
             peers: Discovery::default(),
-            rounds: Rounds::default(),
+            rounds: Rounds { max_factor: interval_factor, ..Rounds::default() },
             admission: None,
             outbox: Vec::new(),
             warnings: Vec::new(),

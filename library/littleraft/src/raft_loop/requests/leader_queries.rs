@@ -31,7 +31,7 @@ impl LeaderQueries {
         Self {
             sent: BTreeMap::new(),
             repeat_at: None,
-            received: Limit::standard(),
+            received: Limit::standard(None),
             max_answer_bytes,
         }
     }

@@ -53,7 +53,7 @@ fn settings(id: u64) -> JoinSettings {
 fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -> Joiner {
     let mut settings = settings(id);
     adjust(&mut settings);
-    Joiner::new(Applicant { settings, id: member_id(id), is_witness: false, data }, 1)
+    Joiner::new(Applicant { settings, id: member_id(id), is_witness: false, data }, 1, 1)
 }
 
 fn with_data(id: u64, data: DiskContents) -> Joiner {
@@ -307,7 +307,7 @@ fn reply_to_an_earlier_process_is_ignored() {
     assert_eq!(poll(&mut first, START), missing(2));
     peer.handle(START, *first.outbox.remove(0).1);
     let reply = *peer.outbox.remove(0).1;
-    let mut second = Joiner::new(pair(1).own, 2);
+    let mut second = Joiner::new(pair(1).own, 2, 1);
     second.handle(START, reply.clone());
     assert_eq!(poll(&mut second, START), missing(2));
     first.handle(START, reply);

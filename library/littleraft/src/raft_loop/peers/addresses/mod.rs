@@ -51,6 +51,8 @@ pub(crate) struct AddressBook {
     peers: BTreeMap<MemberId, Peer>,
     next_round: Option<Instant>,
     intervals: Backoff,
+    /// The interval between two rounds while all members respond.
+    pub(crate) interval: Duration,
 }
 
 impl AddressBook {
@@ -63,6 +65,7 @@ impl AddressBook {
             peers: BTreeMap::new(),
             next_round: None,
             intervals: Backoff::new(INTERVAL_MIN, PING_INTERVAL),
+            interval: PING_INTERVAL,
         }
     }
 
@@ -178,7 +181,7 @@ impl AddressBook {
             targets.push((MemberId::new(0, 0), self.recorded.as_str().into()));
         }
         if missing.is_empty() {
-            self.intervals = Backoff::new(PING_INTERVAL, PING_INTERVAL);
+            self.intervals = Backoff::new(self.interval, PING_INTERVAL);
         }
         let interval = self.intervals.advance();
         self.next_round = (!targets.is_empty()).then_some(now + interval);

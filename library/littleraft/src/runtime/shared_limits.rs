@@ -1,0 +1,46 @@
+//! The limits that the replicas of one process share, if `littleraft-groups` runs them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::future::BoxFuture;
+
+use crate::runtime::host::TaskKind;
+
+/// Allows one snapshot to be saved or sent, until it is dropped.
+pub type SnapshotPermit = Box<dyn Send>;
+
+/// The limits of a process, which apply in addition to those of each replica.
+pub struct SharedLimits {
+    /// The memory of pending commands and reads.
+    pub requests: Arc<Budget>,
+    /// The memory of received messages. It is separate, because requests wait for messages.
+    pub messages: Arc<Budget>,
+    /// Waits until a task of the kind `SaveSnapshot` or `ReadSnapshot` may start.
+    pub snapshot_permit: Box<dyn Fn(TaskKind) -> BoxFuture<'static, SnapshotPermit> + Send + Sync>,
+}
+littleraft_core::impl_debug!(SharedLimits { requests, messages });
+
+/// Memory for several queues. A queue may only grow while it is smaller than the free memory, so
+/// that full queues always leave room for the others (dynamic thresholds).
+#[derive(Debug)]
+pub struct Budget {
+    max_bytes: usize,
+    used: AtomicUsize,
+}
+
+impl Budget {
+    /// Creates an unused budget.
+    pub fn new(max_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { max_bytes, used: AtomicUsize::new(0) })
+    }
+
+    /// Counts an item, and returns whether a queue that already has `queued` bytes may take it.
+    pub(super) fn add(&self, queued: usize, bytes: usize) -> bool {
+        queued < self.max_bytes.saturating_sub(self.used.fetch_add(bytes, Ordering::Relaxed))
+    }
+
+    pub(super) fn remove(&self, bytes: usize) {
+        self.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
