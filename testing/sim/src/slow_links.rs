@@ -58,7 +58,7 @@ impl Links {
             let bytes_per_second = self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]);
             Link { latency, bandwidth: BandwidthLimit::new(bytes_per_second, self.limits.queue) }
         });
-        Some(link.bandwidth.transmit(now, message) + link.latency - now)
+        Some(link.bandwidth.transmit(now, message.class(), message.bytes()) + link.latency - now)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft_core::Message;
 use littleraft_core::message::MessageClass;
 
 /// The state of the links between numbered hosts.
@@ -58,12 +57,12 @@ impl BandwidthLimit {
         Self { bytes_per_second, queue, free_at: 0, classes: BTreeMap::new() }
     }
 
-    /// Returns the time at which a message that is sent `now` has been transmitted.
-    pub fn transmit(&mut self, now: u64, message: &Message) -> u64 {
-        let duration = message.bytes() as u64 * 1_000_000_000 / self.bytes_per_second;
+    /// Returns the time at which a message of `bytes` that is sent `now` has been transmitted.
+    pub fn transmit(&mut self, now: u64, class: MessageClass, bytes: usize) -> u64 {
+        let duration = bytes as u64 * 1_000_000_000 / self.bytes_per_second;
         let start = self.free_at.clamp(now, now + self.queue);
         self.free_at = self.free_at.max(now) + duration;
-        let end = self.classes.entry(message.class()).or_default();
+        let end = self.classes.entry(class).or_default();
         *end = start.max(*end) + duration;
         *end
     }

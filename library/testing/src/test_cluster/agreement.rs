@@ -66,7 +66,9 @@ impl<M: RawStateMachine> TestCluster<M> {
         &self,
         value: impl Fn(&M) -> T + Clone + Send + 'static,
     ) -> Vec<(u64, StaleRead<T>)> {
-        while request_all(&self.members(), |replica| replica.read(|_| ())).await.is_none() {
+        while !self.are_members_open()
+            || request_all(&self.members(), |replica| replica.read(|_| ())).await.is_none()
+        {
             sleep(100 * TICK).await;
         }
         // Timers and the application's tasks may keep the log growing.
@@ -82,10 +84,23 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
+    /// Returns whether each host that the group lists has opened it, which takes a while after a
+    /// wipe. Hosts without groups have always done so.
+    fn are_members_open(&self) -> bool {
+        let ids = self.ids();
+        let statuses = ids.iter().filter_map(|id| self.status(*id));
+        let Some(newest) = statuses.max_by_key(|status| status.members_version) else {
+            return true;
+        };
+        let mut listed =
+            ids.iter().filter(|id| newest.members.iter().any(|member| member.id.0 == **id));
+        listed.all(|id| self.hosts.get(*id).groups.is_none() || self.status(*id).is_some())
+    }
+
     /// Returns the replicas that must have the state.
     fn members(&self) -> Vec<Replica<M>> {
         let mut members = Vec::new();
-        for status in self.ids().into_iter().filter_map(|id| self.hosts.status(id)) {
+        for status in self.ids().into_iter().filter_map(|id| self.status(id)) {
             match &status.stopped {
                 Some(StopReason::Removed) => {}
                 Some(reason) => panic!("replica {} has stopped: {reason}", status.id),

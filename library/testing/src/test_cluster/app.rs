@@ -19,7 +19,9 @@ use super::divergence::{Comparer, Projection, Values, comparer};
 /// A host starts it again after each crash. All hosts share its closures, so create the state of a
 /// process inside them.
 pub struct App<M: RawStateMachine> {
-    start: Rc<dyn Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError>>,
+    start: Rc<dyn Fn(u64, Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError>>,
+    /// The number of groups that the initial members create, if the hosts run groups.
+    pub(super) groups: Option<u64>,
     tasks: Vec<Rc<dyn Fn(Replica<M>) -> LocalBoxFuture<'static, ()>>>,
     projection: Option<Projection<M>>,
 }
@@ -50,7 +52,24 @@ impl<M: RawStateMachine> App<M> {
     pub fn with(
         start: impl Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError> + 'static,
     ) -> Self {
-        Self { start: Rc::new(start), tasks: Vec::new(), projection: None }
+        let start = Rc::new(move |_, builder, disk| start(builder, disk));
+        Self { start, groups: None, tasks: Vec::new(), projection: None }
+    }
+
+    /// Runs [`Groups`](littleraft_groups::Groups) on each host, of which the initial members create
+    /// `0..count`. Select one of them with [`TestCluster::group`](crate::TestCluster::group).
+    ///
+    /// `start` is like that of [`with`](Self::with), and also receives the id of the group. Tasks
+    /// and comparisons apply to each group. As a service should, a host opens all its groups after a
+    /// restart, and looks for [missing](littleraft_groups::Groups::missing) ones once per second.
+    ///
+    /// Requires the feature `groups`.
+    #[cfg(feature = "groups")]
+    pub fn groups(
+        count: u64,
+        start: impl Fn(u64, Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError> + 'static,
+    ) -> Self {
+        Self { start: Rc::new(start), groups: Some(count), tasks: Vec::new(), projection: None }
     }
 
     /// Adds a task that runs in each replica's process, such as a leader-only job.
@@ -92,10 +111,11 @@ impl<M: RawStateMachine> App<M> {
 
     pub(super) fn start(
         &self,
+        group: u64,
         builder: Builder<M>,
         disk: Arc<dyn Disk>,
     ) -> Result<Replica<M>, StartError> {
-        (self.start)(builder, disk)
+        (self.start)(group, builder, disk)
     }
 
     pub(super) fn tasks(&self, replica: &Replica<M>) -> Vec<LocalBoxFuture<'static, ()>> {
@@ -107,6 +127,7 @@ impl<M: RawStateMachine> Clone for App<M> {
     fn clone(&self) -> Self {
         Self {
             start: self.start.clone(),
+            groups: self.groups,
             tasks: self.tasks.clone(),
             projection: self.projection.clone(),
         }

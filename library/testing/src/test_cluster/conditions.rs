@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use littleraft::internal::Work;
-use littleraft::transport::Message;
+use littleraft::transport::MessageClass;
 
 use crate::internal::network::{BandwidthLimit, Network};
 use crate::internal::random::Random;
@@ -38,14 +38,15 @@ impl Conditions {
         &mut self,
         now: u64,
         link @ (from, to): (u64, u64),
-        message: &Message,
+        class: MessageClass,
+        bytes: usize,
         random: &mut Random,
     ) -> u64 {
         let of_hosts = self.host_delays.get(&from).max(self.host_delays.get(&to));
         let delays = of_hosts.into_iter().chain(self.link_delays.get(&link));
         let delay: u64 = delays.map(|delay| FOREVER.min(*delay).as_nanos() as u64).sum();
         if let Some(bandwidth) = self.bandwidth_limits.get_mut(&link) {
-            return bandwidth.transmit(now, message) + delay + MAX_LATENCY_NANOS;
+            return bandwidth.transmit(now, class, bytes) + delay + MAX_LATENCY_NANOS;
         }
         let latency = random.between(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS);
         self.network.keep_order(link, now + delay + latency)

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::select;
-use littleraft::error::StopReason;
 use littleraft::internal::Work;
 use littleraft::membership::Role;
 use littleraft::raw::RawStateMachine;
@@ -117,13 +116,16 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
-    /// Returns whether all hosts are up and agree that they are the members, and at least three
-    /// voters have the state.
     fn can_lose_a_disk(&self) -> bool {
-        let statuses = self.ids().into_iter().map(|id| self.hosts.status(id));
-        let Some(statuses) = statuses.collect::<Option<Vec<Status>>>() else {
-            return false;
-        };
+        self.ids().into_iter().all(|id| self.is_up(id))
+            && self.hosts.groups().into_iter().all(|group| self.is_redundant(group))
+    }
+
+    /// Returns whether the replicas of a group agree that they are its members, and at least three
+    /// voters have the state.
+    fn is_redundant(&self, group: u64) -> bool {
+        let statuses = self.ids().into_iter().filter_map(|id| self.hosts.status(id, group));
+        let statuses: Vec<Status> = statuses.collect();
         let voters = || statuses.iter().filter(|status| status.is_voter);
         let is_settled = |status: &Status| {
             let members = || status.members.iter();
@@ -152,10 +154,12 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Returns whether a host has crashed, or a disk error has stopped its replica. A full disk
     /// does that to a replica that is still creating its files.
     fn needs_restart(&self, id: u64) -> bool {
-        let Some(status) = self.hosts.status(id) else {
+        if !self.is_up(id) {
             return self.hosts.get(id).restart.is_some();
-        };
-        let has_failed = status.stopped.as_ref().is_some_and(StopReason::is_failure);
+        }
+        let groups = self.hosts.groups().into_iter();
+        let mut reasons = groups.filter_map(|group| self.hosts.status(id, group)?.stopped);
+        let has_failed = reasons.any(|reason| reason.is_failure());
         has_failed && self.hosts.get(id).hardware.disk.has_failed_operation()
     }
 

@@ -1,7 +1,8 @@
 //! The simulated hosts, and the future that runs their processes.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::path::PathBuf;
@@ -50,7 +51,7 @@ pub(super) struct Settings {
 /// because that code may call back into the cluster.
 pub(super) struct Hosts {
     pub(super) shared: Arc<Shared>,
-    settings: Settings,
+    pub(super) settings: Settings,
     values: Arc<Values>,
     /// Holds the files of durable state machines.
     dir: TempDir,
@@ -64,15 +65,19 @@ pub(super) struct Host {
     pub(super) is_paused: bool,
     /// Starts the application that the host ran last.
     pub(super) restart: Option<Rc<dyn Fn(&Rc<Hosts>) -> Result<(), StartError>>>,
-    /// The replica of that application, until the host crashes.
-    pub(super) running: Option<Running>,
-    processes: Vec<Rc<RefCell<Process>>>,
+    /// The replicas of that application by group, until the host crashes. An application without
+    /// groups has only group 0.
+    pub(super) running: Option<BTreeMap<u64, Running>>,
+    /// The `Groups` of that application, if it has any.
+    pub(super) groups: Option<Box<dyn Any>>,
+    /// One for each replica.
+    pub(super) processes: Vec<Rc<RefCell<Process>>>,
 }
 
 pub(super) struct Running {
     pub(super) replica: AnyReplica,
     /// Reads the status of the replica, whatever the type of its state machine.
-    status: Rc<dyn Fn() -> Status>,
+    pub(super) status: Rc<dyn Fn() -> Status>,
 }
 
 impl Hosts {
@@ -106,10 +111,20 @@ impl Hosts {
         drop(self.get(id));
     }
 
-    /// Returns the status of a host's replica, unless the host has crashed.
-    pub(super) fn status(&self, id: u64) -> Option<Status> {
-        let status = self.get(id).running.as_ref()?.status.clone();
+    /// Returns the status of a host's replica in a group, unless the host has crashed or has none.
+    pub(super) fn status(&self, id: u64, group: u64) -> Option<Status> {
+        let status = self.get(id).running.as_ref()?.get(&group)?.status.clone();
         Some(status())
+    }
+
+    /// Returns the groups that have a replica on any host that is up.
+    pub(super) fn groups(&self) -> BTreeSet<u64> {
+        let hosts = self.hosts.borrow();
+        hosts
+            .values()
+            .flat_map(|host| host.running.iter().flat_map(BTreeMap::keys))
+            .copied()
+            .collect()
     }
 
     /// Starts an application, and crashes the host first if it is running one.
@@ -118,34 +133,58 @@ impl Hosts {
         id: u64,
         app: &App<M>,
     ) -> Result<Replica<M>, StartError> {
-        self.add(id);
-        self.crash(id);
-        self.shared.record(format!("{id} starts"));
+        assert!(app.groups.is_none(), "the `App` has groups; use `TestCluster::start_groups`");
         let same_app = app.clone();
-        let restart = Rc::new(move |hosts: &Rc<Self>| hosts.start(id, &same_app).map(drop));
-        let previous = self.get(id).restart.replace(restart);
-        drop(previous);
-        let disk = self.get(id).hardware.disk.clone();
-        let builder = self.builder(id).disk(disk.clone());
-        let comparer = app.comparer(self.values.clone(), id);
-        let builder =
-            self.attach(id, builder, Some(comparer), self.settings.has_frequent_snapshots);
-        let replica = app.start(builder, Arc::new(disk))?;
+        self.boot(id, move |hosts| hosts.start(id, &same_app).map(drop));
+        let builder = self.builder(id).cluster(self.transport(id));
+        let replica = self.start_replica(id, 0, app, builder)?;
         assert!(
             self.shared.is_listening(id) || replica.status().stopped.is_some(),
             "replica {id} does not use the simulated network; start it with the builder that \
              `App::with` provides, and do not call `Builder::cluster`"
         );
+        Ok(replica)
+    }
+
+    /// Crashes or creates a host, and records how its application is started again.
+    pub(super) fn boot(
+        &self,
+        id: u64,
+        restart: impl Fn(&Rc<Self>) -> Result<(), StartError> + 'static,
+    ) {
+        self.add(id);
+        self.crash(id);
+        self.shared.record(format!("{id} starts"));
+        let previous = self.get(id).restart.replace(Rc::new(restart));
+        drop(previous);
+    }
+
+    /// Starts a replica and its tasks in a new process. The builder must have its transport.
+    pub(super) fn start_replica<M: RawStateMachine>(
+        self: &Rc<Self>,
+        id: u64,
+        group: u64,
+        app: &App<M>,
+        builder: Builder<M>,
+    ) -> Result<Replica<M>, StartError> {
+        let disk = self.get(id).hardware.disk.clone();
+        let name = app.groups.map_or(id.to_string(), |_| format!("{id} in group {group}"));
+        let comparer = app.comparer(self.values.clone(), id);
+        let starter = self.starter(id, name, Some(comparer), self.settings.has_frequent_snapshots);
+        let builder = builder.disk(disk.clone()).virtual_process(starter);
+        let replica = app.start(group, builder, Arc::new(disk))?;
         let process = self.get(id).processes.last().cloned();
         let process = process.expect("replica should have a process");
         for task in app.tasks(&replica) {
             process.borrow_mut().spawn(task);
         }
         let handle = replica.clone();
-        self.get(id).running = Some(Running {
+        let running = Running {
             replica: Box::new(replica.clone()),
             status: Rc::new(move || handle.status()),
-        });
+        };
+        let previous = self.get(id).running.get_or_insert_default().insert(group, running);
+        drop(previous);
         Ok(replica)
     }
 
@@ -164,20 +203,36 @@ impl Hosts {
         self: &Rc<Self>,
         id: u64,
         builder: Builder<M>,
-        comparer: Option<Comparer>,
-        has_frequent_snapshots: bool,
     ) -> Builder<M> {
         self.add(id);
-        let hardware = self.get(id).hardware.clone();
-        let durations = self.settings.durations.clone();
-        let (process, host) = Process::new(&self.shared, id, hardware, durations, comparer);
-        let starter = Starter {
+        let starter = self.starter(id, id.to_string(), None, false);
+        builder.cluster(self.transport(id)).virtual_process(starter)
+    }
+
+    fn starter(
+        self: &Rc<Self>,
+        id: u64,
+        name: String,
+        comparer: Option<Comparer>,
+        has_frequent_snapshots: bool,
+    ) -> Starter {
+        let (process, host) = self.new_process(id, name, comparer);
+        Starter {
             local: SendWrapper::new((self.clone(), process)),
             id,
             host,
             has_frequent_snapshots,
-        };
-        builder.cluster(self.transport(id)).virtual_process(starter)
+        }
+    }
+
+    pub(super) fn new_process(
+        &self,
+        id: u64,
+        name: String,
+        comparer: Option<Comparer>,
+    ) -> (Process, Arc<dyn internal::Host>) {
+        let hardware = self.get(id).hardware.clone();
+        Process::new(&self.shared, id, name, hardware, self.settings.durations.clone(), comparer)
     }
 
     pub(super) fn transport(&self, host: u64) -> Transport {
@@ -192,7 +247,7 @@ impl Hosts {
     pub(super) fn crash(&self, id: u64) {
         let mut host = self.get(id);
         let processes = mem::take(&mut host.processes);
-        let running = host.running.take();
+        let running = (host.running.take(), host.groups.take());
         let disk = host.hardware.disk.clone();
         host.is_paused = false;
         drop(host);
@@ -238,7 +293,7 @@ impl Hosts {
         }
     }
 
-    fn state_dir(&self, id: u64) -> PathBuf {
+    pub(super) fn state_dir(&self, id: u64) -> PathBuf {
         self.dir.path().join(id.to_string())
     }
 

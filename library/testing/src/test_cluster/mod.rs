@@ -5,6 +5,8 @@ mod app;
 mod conditions;
 mod divergence;
 mod faults;
+#[cfg(feature = "groups")]
+mod groups;
 mod hosts;
 mod process;
 mod run;
@@ -47,6 +49,8 @@ pub struct TestCluster<M> {
     hosts: SendWrapper<Rc<Hosts>>,
     /// Whether random faults are injected.
     has_random_faults: watch::Sender<bool>,
+    /// The group whose replicas this value refers to.
+    group: u64,
     machine: PhantomData<fn(&M)>,
 }
 
@@ -71,6 +75,7 @@ impl<M: RawStateMachine> TestCluster<M> {
             self.is_up(id),
             "host {id} has crashed; under random faults, use `TestCluster::any`"
         );
+        assert!(self.status(id).is_some(), "host {id} has not opened group {}", self.group);
         let Some(replica) = self.try_replica(id) else {
             let name = type_name::<M>();
             panic!("host {id} does not run `{name}`; use `TestCluster::view` after an upgrade");
@@ -107,7 +112,7 @@ impl<M: RawStateMachine> TestCluster<M> {
                 return self.hosts.shared.lock().random.pick(&replicas);
             }
             assert!(
-                self.ids().into_iter().any(|id| !self.is_up(id)),
+                self.ids().into_iter().any(|id| self.status(id).is_none()),
                 "no host runs `{}`; use `TestCluster::view` after an upgrade",
                 type_name::<M>()
             );
@@ -146,14 +151,18 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
+    fn status(&self, id: u64) -> Option<Status> {
+        self.hosts.status(id, self.group)
+    }
+
     fn try_replica(&self, id: u64) -> Option<Replica<M>> {
         let host = self.hosts.get(id);
-        host.running.as_ref()?.replica.downcast_ref().cloned()
+        host.running.as_ref()?.get(&self.group)?.replica.downcast_ref().cloned()
     }
 
     fn current_leader(&self) -> Option<u64> {
         let awake = self.ids().into_iter().filter(|id| !self.hosts.get(*id).is_paused);
-        let statuses: Vec<_> = awake.filter_map(|id| self.hosts.status(id)).collect();
+        let statuses: Vec<_> = awake.filter_map(|id| self.status(id)).collect();
         let has_majority = |leader: &&Status| {
             let cut = &self.hosts.shared.lock().conditions.network.cut;
             let follows = |status: &Status| {
@@ -342,7 +351,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// You keep the handle, and choose the disk. The replica is affected by all faults except those
     /// of the disk, but it is not compared, and all other methods ignore it.
     pub fn attach<N: RawStateMachine>(&self, id: u64, builder: Builder<N>) -> Builder<N> {
-        self.hosts.attach(id, builder, None, false)
+        self.hosts.attach(id, builder)
     }
 
     /// Returns the transport that [`attach`](Self::attach) sets, so that you can wrap it.
@@ -357,6 +366,7 @@ impl<M> TestCluster<M> {
         TestCluster {
             hosts: self.hosts.clone(),
             has_random_faults: self.has_random_faults.clone(),
+            group: self.group,
             machine: PhantomData,
         }
     }

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::hosts::{Hosts, Settings};
+use super::hosts::{Host, Hosts, Running, Settings};
 use super::{App, TestCluster};
 
 /// The environment variable that selects one seed.
@@ -138,6 +138,7 @@ impl<M: RawStateMachine> Test<M> {
         let cluster = TestCluster {
             hosts: SendWrapper::new(run.hosts.clone()),
             has_random_faults: watch::Sender::new(false),
+            group: 0,
             machine: PhantomData,
         };
         let body = async {
@@ -161,6 +162,11 @@ impl<M: RawStateMachine> Test<M> {
 
     async fn bootstrap(&self, cluster: &TestCluster<M>) {
         let voters = self.settings.voters;
+        #[cfg(feature = "groups")]
+        if self.app.groups.is_some() {
+            assert!(self.learners == 0, "add the learners of groups with `change_members`");
+            return cluster.bootstrap_groups(&self.app).await;
+        }
         self.start_all(cluster, 1..=voters).await;
         if voters > 0 {
             cluster.leader().await;
@@ -220,14 +226,24 @@ impl Run {
     }
 
     fn describe(&self, id: u64) -> String {
-        let state = match self.hosts.status(id) {
-            None if self.hosts.get(id).restart.is_none() => "runs no `App`".into(),
-            None => "is down".into(),
-            Some(Status { stopped: Some(reason), .. }) => format!("has stopped: {reason}"),
-            Some(_) if self.hosts.get(id).is_paused => "is paused".into(),
-            Some(status) => format!("is up, and has applied {} entries", status.applied),
+        let Host { is_paused, restart, running, groups, .. } = &*self.hosts.get(id);
+        let Some(replicas) = running else {
+            let state = if restart.is_none() { "runs no `App`" } else { "is down" };
+            return format!("  {id} {state}");
         };
-        format!("  {id} {state}")
+        let describe = |(group, replica): (&u64, &Running)| {
+            let state = match (replica.status)() {
+                Status { stopped: Some(reason), .. } => format!("has stopped: {reason}"),
+                _ if *is_paused => "is paused".into(),
+                status => format!("is up, and has applied {} entries", status.applied),
+            };
+            let group = groups.as_ref().map(|_| format!(" in group {group}"));
+            format!("  {id}{} {state}", group.unwrap_or_default())
+        };
+        replicas.iter().map(describe).collect::<Vec<_>>().join(
+            "
+",
+        )
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use futures_util::task::AtomicWaker;
-use littleraft::transport::{Cluster, Codec, Inbox, Message};
+use littleraft::transport::{Cluster, Codec, Inbox, Message, MessageClass};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -41,9 +41,11 @@ pub(super) struct State {
     /// A hash of all delivered messages and their times.
     pub(super) trace: u64,
     pub(super) history: VecDeque<String>,
+    /// The host that has led each term, by cluster and term.
+    pub(super) leaders: BTreeMap<(u64, u64), u64>,
     /// The started transports by number, each with its host. If several have the same address, the
     /// oldest one receives.
-    inboxes: BTreeMap<u64, (u64, Inbox)>,
+    listeners: BTreeMap<u64, (u64, Box<dyn Listener>)>,
     /// The messages by arrival time and number.
     in_flight: BTreeMap<(u64, u64), InFlight>,
     last_number: u64,
@@ -52,9 +54,59 @@ pub(super) struct State {
 struct InFlight {
     /// The sending host.
     from: u64,
-    /// The number of the receiving inbox.
-    inbox: u64,
-    message: Box<Message>,
+    /// The number of the receiving listener.
+    listener: u64,
+    payload: Payload,
+}
+
+pub(super) enum Payload {
+    Message(Box<Message>),
+    /// A frame between two hosts with groups.
+    #[cfg(feature = "groups")]
+    Frame(MessageClass, Vec<u8>),
+}
+
+impl Payload {
+    fn class_and_bytes(&self) -> (MessageClass, usize) {
+        match self {
+            Self::Message(message) => (message.class(), message.bytes()),
+            #[cfg(feature = "groups")]
+            Self::Frame(class, frame) => (*class, frame.len()),
+        }
+    }
+
+    fn hash(&self, seed: u64) -> u64 {
+        match self {
+            Self::Message(message) => hash(seed, &message.to_bytes()),
+            #[cfg(feature = "groups")]
+            Self::Frame(_, frame) => hash(seed, frame),
+        }
+    }
+}
+
+/// The receiving side of a transport. It drops the kind of payload that it does not use.
+pub(super) trait Listener: Send {
+    fn address(&self) -> &str;
+    fn deliver(&self, payload: Payload);
+    fn crashed(&self, address: &str);
+}
+
+impl Listener for Inbox {
+    fn address(&self) -> &str {
+        self.address()
+    }
+
+    fn deliver(&self, payload: Payload) {
+        match payload {
+            Payload::Message(message) => self.deliver(message),
+            #[cfg(feature = "groups")]
+            Payload::Frame(..) => {}
+        }
+    }
+
+    fn crashed(&self, address: &str) {
+        self.crashed(address);
+    }
 }
 
 impl Shared {
@@ -70,7 +122,8 @@ impl Shared {
                 failure: None,
                 trace: 0,
                 history: VecDeque::new(),
-                inboxes: BTreeMap::new(),
+                leaders: BTreeMap::new(),
+                listeners: BTreeMap::new(),
                 in_flight: BTreeMap::new(),
                 last_number: 0,
             }),
@@ -114,12 +167,12 @@ impl Shared {
         while let Some(next) = state.in_flight.first_entry()
             && next.key().0 <= now
         {
-            let InFlight { from, inbox, message } = next.remove();
-            if let Some((to, inbox)) = state.inboxes.get(&inbox)
+            let InFlight { from, listener, payload } = next.remove();
+            if let Some((to, listener)) = state.listeners.get(&listener)
                 && !state.conditions.network.cut.contains(&(from, *to))
             {
-                state.trace = hash(state.trace ^ now, &message.to_bytes());
-                inbox.deliver(message);
+                state.trace = payload.hash(state.trace ^ now);
+                listener.deliver(payload);
             }
         }
     }
@@ -131,10 +184,10 @@ impl Shared {
     /// Reports a crash to the hosts that can reach `host`, as TCP does if the host itself is up.
     pub(super) fn report_crash(&self, host: u64) {
         let state = self.lock();
-        for (_, crashed) in state.inboxes.values().filter(|(own, _)| *own == host) {
-            for (peer, inbox) in state.inboxes.values() {
+        for (_, crashed) in state.listeners.values().filter(|(own, _)| *own == host) {
+            for (peer, listener) in state.listeners.values() {
                 if *peer != host && !state.conditions.network.cut.contains(&(host, *peer)) {
-                    inbox.crashed(crashed.address());
+                    listener.crashed(crashed.address());
                 }
             }
         }
@@ -142,7 +195,7 @@ impl Shared {
 
     /// Returns whether a replica on this host has started its simulated transport.
     pub(super) fn is_listening(&self, host: u64) -> bool {
-        self.lock().inboxes.values().any(|(own, _)| *own == host)
+        self.lock().listeners.values().any(|(own, _)| *own == host)
     }
 }
 
@@ -163,23 +216,23 @@ impl State {
 pub(super) struct Transport {
     pub(super) shared: Arc<Shared>,
     pub(super) host: u64,
-    /// The number of its inbox, once it has started.
+    /// The number of its listener, once it has started.
     pub(super) number: Option<u64>,
 }
 
-impl Cluster for Transport {
-    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+impl Transport {
+    pub(super) fn listen(&mut self, listener: impl Listener + 'static) {
         let mut state = self.shared.lock();
         let number = state.next_number();
-        state.inboxes.insert(number, (self.host, inbox));
+        state.listeners.insert(number, (self.host, Box::new(listener)));
         self.number = Some(number);
-        Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    pub(super) fn transmit(&self, address: &str, payload: Payload) {
         let state = &mut *self.shared.lock();
-        let mut inboxes = state.inboxes.iter();
-        let Some((&inbox, &(to, _))) = inboxes.find(|(_, (_, inbox))| inbox.address() == address)
+        let mut listeners = state.listeners.iter();
+        let Some((&listener, &(to, _))) =
+            listeners.find(|(_, (_, other))| other.address() == address)
         else {
             return;
         };
@@ -187,11 +240,23 @@ impl Cluster for Transport {
         if state.conditions.network.cut.contains(&link) {
             return;
         }
+        let (class, bytes) = payload.class_and_bytes();
         let arrival =
-            state.conditions.arrival(self.shared.now(), link, &message, &mut state.random);
+            state.conditions.arrival(self.shared.now(), link, class, bytes, &mut state.random);
         let key = (arrival, state.next_number());
-        state.in_flight.insert(key, InFlight { from: self.host, inbox, message });
+        state.in_flight.insert(key, InFlight { from: self.host, listener, payload });
         self.shared.driver.wake();
+    }
+}
+
+impl Cluster for Transport {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.listen(inbox);
+        Ok(())
+    }
+
+    fn send(&self, address: &str, message: Box<Message>) {
+        self.transmit(address, Payload::Message(message));
     }
 
     fn max_message_bytes(&self) -> usize {
@@ -202,7 +267,8 @@ impl Cluster for Transport {
 impl Drop for Transport {
     fn drop(&mut self) {
         if let Some(number) = self.number {
-            self.shared.lock().inboxes.remove(&number);
+            let listener = self.shared.lock().listeners.remove(&number);
+            drop(listener);
         }
     }
 }

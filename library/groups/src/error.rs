@@ -1,0 +1,71 @@
+//! The errors of a host.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use littleraft::error::StartError;
+
+/// The reason why an operation of [`Groups`](crate::Groups) has failed.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The [`Options`](crate::Options) are invalid.
+    #[error("invalid options: {0}")]
+    Options(&'static str),
+    /// The group has not been opened on this host.
+    #[error("group {0} is not open on this host")]
+    NotOpen(u64),
+    /// The group has no directory on this host.
+    #[error("group {0} does not exist on this host")]
+    NotFound(u64),
+    /// The group is running, or another thread is opening or removing it.
+    #[error("group {0} is already in use on this host; stop its replica first")]
+    InUse(u64),
+    /// The group was removed from this host, so a second bootstrap could split it.
+    #[error(
+        "group {0} was removed from this host; use `open` to join it again, or another id for a \
+         new group"
+    )]
+    Removed(u64),
+    /// The process may not open enough files for another group.
+    #[error("the process may open {limit} files, but its groups need {needed}; raise `ulimit -Hn`")]
+    TooFewDescriptors {
+        /// The limit of the process.
+        limit: u64,
+        /// The number that the open groups and the new one need.
+        needed: u64,
+    },
+    /// The replica of a group has refused to start. The other groups are not affected.
+    #[error("group {group} cannot start: {source}")]
+    Start {
+        /// The group.
+        group: u64,
+        /// The reason.
+        source: StartError,
+    },
+    /// Another process uses the directory.
+    #[error("{} is locked by another process", .0.display())]
+    Locked(PathBuf),
+    /// The host's directory, its port or a thread is unavailable.
+    #[error("{context}: {source}")]
+    Io {
+        /// The operation that has failed.
+        context: String,
+        /// The reason.
+        source: Arc<io::Error>,
+    },
+    /// The host is stopping, or has stopped.
+    #[error("the host has stopped")]
+    Stopped,
+}
+
+impl Error {
+    pub(crate) fn io(context: impl Into<String>, source: io::Error) -> Self {
+        Self::Io { context: context.into(), source: source.into() }
+    }
+
+    pub(crate) fn file(action: &str, path: &Path, source: io::Error) -> Self {
+        Self::io(format!("cannot {action} {}", path.display()), source)
+    }
+}

@@ -1,0 +1,58 @@
+//! Measures how slow a host is as a leader.
+//!
+//! A single replica compares itself with its peers through its pings, but those of a group are too
+//! rare. A host's *latency* is its round trip to the nearer half of its peers, plus the time of a
+//! sync. Each sample has the fastest sync since the previous one, so that outliers don't count.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::transport::{PeerStatus, Report};
+
+/// The number of samples in which a host must be slow in order to lose its leaders.
+const MIN_SAMPLES: usize = 10;
+/// The number for which it then receives none, because it may be slow only while it leads.
+const MAX_SAMPLES: usize = 30;
+/// A smaller difference between two hosts is ignored.
+const MARGIN: Duration = Duration::from_millis(20);
+
+#[derive(Default)]
+pub(super) struct Latency {
+    /// Newest first.
+    samples: VecDeque<Duration>,
+    fastest_sync: Option<Duration>,
+}
+
+impl Latency {
+    pub(super) fn record_sync(&mut self, time: Duration) {
+        self.fastest_sync = Some(self.fastest_sync.map_or(time, |fastest| fastest.min(time)));
+    }
+
+    pub(super) fn sample<'a>(&mut self, peers: impl Iterator<Item = &'a PeerStatus>) {
+        let mut round_trips: Vec<_> =
+            peers.filter(|peer| peer.is_up).map(|peer| peer.round_trip).collect();
+        round_trips.sort_unstable();
+        let median = round_trips.get(round_trips.len().saturating_sub(1) / 2);
+        let sync = self.fastest_sync.take().unwrap_or_default();
+        self.samples.push_front(sync.saturating_add(median.copied().unwrap_or_default()));
+        self.samples.truncate(MAX_SAMPLES);
+    }
+
+    pub(super) fn min(&self) -> Duration {
+        let recent = self.samples.iter().take(MIN_SAMPLES).min();
+        recent.filter(|_| self.samples.len() >= MIN_SAMPLES).copied().unwrap_or_default()
+    }
+
+    /// Returns the second highest sample, so that a single pause does not count.
+    pub(super) fn max(&self) -> Duration {
+        let mut samples = Vec::from(self.samples.clone());
+        samples.sort_unstable();
+        samples.iter().nth_back(1).copied().unwrap_or_default()
+    }
+}
+
+/// Returns whether a host with this latency is clearly slower than the `other` host has ever
+/// recently been.
+pub(super) fn is_slower(latency: Duration, other: &Report) -> bool {
+    latency.saturating_sub(MARGIN) / 2 > other.max_latency
+}

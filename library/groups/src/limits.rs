@@ -1,0 +1,73 @@
+//! What one group may use, and what all of them may use together.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_lock::Semaphore;
+use futures_util::FutureExt;
+use littleraft::config::Timing;
+use littleraft::internal::{Budget, SharedLimits, SnapshotPermit, TaskKind, Tuning};
+use littleraft_core::Config;
+
+use crate::error::Error;
+use crate::options::Options;
+
+/// The timeouts of a group can be long, because the transport detects the failure of a host.
+pub(crate) const TIMING: Timing =
+    Timing { heartbeat: Duration::from_secs(1), election: Duration::from_secs(3) };
+
+/// The size of a group's cache of committed entries, its write buffer and its first segment.
+const BUFFER_BYTES: usize = 128 << 10;
+/// The size of the entries that may be in flight to one follower. All groups share the connection,
+/// so they wait for these entries too.
+const IN_FLIGHT_BYTES: usize = 1 << 20;
+
+/// The files that a typical group keeps open: its lock, its manifest and its segments.
+const GROUP_DESCRIPTORS: u64 = 8;
+/// The descriptors that are left for connections, snapshots and the application.
+const RESERVED_DESCRIPTORS: u64 = 256;
+
+/// Returns the limits of one group.
+pub(crate) fn tuning() -> Tuning {
+    Tuning {
+        raft: Box::new(|config| Config {
+            max_in_flight_bytes: IN_FLIGHT_BYTES,
+            max_cache_bytes: config.max_cache_bytes.min(BUFFER_BYTES),
+            ..config
+        }),
+        wal: Box::new(|options| littleraft_wal::Options {
+            first_segment_bytes: BUFFER_BYTES as u64,
+            buffer_bytes: BUFFER_BYTES,
+            tail_bytes: BUFFER_BYTES,
+            ..options
+        }),
+        // No host fails before the first election, which would therefore wait for the timeout.
+        initial_timing: Some(Timing::default()),
+        interval_factor: 10,
+        ..Tuning::default()
+    }
+}
+
+/// Returns the limits of the process.
+pub(crate) fn shared_limits(options: &Options) -> Arc<SharedLimits> {
+    // Saves have their own permits, so that slow transfers don't keep the logs from being compacted.
+    let saves = Arc::new(Semaphore::new(options.concurrent_snapshots));
+    let transfers = Arc::new(Semaphore::new(options.concurrent_snapshots));
+    Arc::new(SharedLimits {
+        requests: Budget::new(options.pending_bytes),
+        messages: Budget::new(options.pending_bytes),
+        snapshot_permit: Box::new(move |kind| {
+            let permits = if kind == TaskKind::SaveSnapshot { &saves } else { &transfers };
+            permits.acquire_arc().map(|permit| Box::new(permit) as SnapshotPermit).boxed()
+        }),
+    })
+}
+
+/// Checks that this many groups fit into the process's `limit` of open files, so that a new group
+/// is rejected before it takes the descriptors with which the others extend their logs.
+pub(crate) fn check_descriptors(limit: u64, groups: usize) -> Result<(), Error> {
+    match RESERVED_DESCRIPTORS + GROUP_DESCRIPTORS * groups as u64 {
+        needed if needed > limit => Err(Error::TooFewDescriptors { limit, needed }),
+        _ => Ok(()),
+    }
+}

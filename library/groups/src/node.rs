@@ -1,0 +1,187 @@
+//! The state of a running host, and the task that watches its peers and finally stops it.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{join_all, select};
+use littleraft::Replica;
+use littleraft::disk::DiskLock;
+use littleraft::error::{StopReason, TransferError};
+use littleraft::internal::{Host, Latch, TaskKind};
+use littleraft::raw::RawStateMachine;
+use parking_lot::{Mutex, RwLock};
+
+use crate::error::Error;
+use crate::leaders::{Balancer, Leaders};
+use crate::transport::{Endpoint, Report, TICK};
+
+/// The number of ticks between two rounds of balancing, within which the beacons show the effect of
+/// the previous round.
+const BALANCE_TICKS: u64 = 10;
+/// The time in which the other hosts learn that this one is draining, and complete their transfers.
+const DRAIN_MIN: Duration = Duration::from_millis(500);
+const DRAIN_MAX: Duration = Duration::from_secs(25);
+
+pub(crate) struct Node<M: RawStateMachine> {
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) leaders: Arc<Leaders>,
+    /// The outcome of the last start of each group.
+    replicas: RwLock<BTreeMap<u64, Result<Replica<M>, Error>>>,
+    pub(crate) is_draining: AtomicBool,
+    pub(crate) admin_port: Mutex<Option<u16>>,
+    is_stopping: AtomicBool,
+    stop_request: Latch<StopReason>,
+    pub(crate) stopped: Latch<StopReason>,
+}
+
+impl<M: RawStateMachine> Node<M> {
+    /// Starts the tasks of a host, which release the `endpoint` and the `lock` when it stops.
+    pub(crate) fn start(
+        host: Arc<dyn Host>,
+        endpoint: Arc<Endpoint>,
+        lock: Box<dyn DiskLock>,
+    ) -> Result<Arc<Self>, Error> {
+        let resources = Resources { endpoint: endpoint.clone(), _lock: lock };
+        let node = Arc::new(Self {
+            host,
+            endpoint: endpoint.clone(),
+            leaders: Arc::default(),
+            replicas: RwLock::default(),
+            is_draining: AtomicBool::new(false),
+            admin_port: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            stop_request: Latch::new(),
+            stopped: Latch::new(),
+        });
+        node.spawn(endpoint.send_frames())?;
+        node.spawn(node.clone().run(resources))?;
+        Ok(node)
+    }
+
+    pub(crate) fn get(&self, group: u64) -> Result<Replica<M>, Error> {
+        self.replicas.read().get(&group).cloned().unwrap_or(Err(Error::NotOpen(group)))
+    }
+
+    /// Records the outcome of a group's start. If the host is stopping, so does the replica.
+    pub(crate) fn insert(
+        &self,
+        group: u64,
+        started: &Result<Replica<M>, Error>,
+    ) -> Result<(), Error> {
+        let mut replicas = self.replicas.write();
+        self.check_running().inspect_err(|_| drop(started.as_ref().map(Replica::stop)))?;
+        replicas.insert(group, started.clone());
+        Ok(())
+    }
+
+    pub(crate) fn forget(&self, group: u64) {
+        self.replicas.write().remove(&group);
+    }
+
+    pub(crate) fn check_running(&self) -> Result<(), Error> {
+        if self.is_stopping.load(Ordering::SeqCst) { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    pub(crate) fn request_stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.stop_request.set(Ok(()));
+    }
+
+    pub(crate) fn report(&self) -> Report {
+        Report {
+            is_draining: self.is_draining.load(Ordering::Relaxed) || self.check_running().is_err(),
+            admin_port: *self.admin_port.lock(),
+            ..self.leaders.report()
+        }
+    }
+
+    pub(crate) fn spawn(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), Error> {
+        self.host.spawn(TaskKind::Raft, Box::new(|| Box::pin(task))).map_err(|_| Error::Stopped)
+    }
+
+    /// Waits until this host leads no group that another member could lead.
+    pub(crate) async fn until_drained(&self) -> Result<(), TransferError> {
+        let deadline = self.host.monotonic() + DRAIN_MAX;
+        self.sleep(DRAIN_MIN).await;
+        let has_successor = |(_, replica): (u64, Replica<M>)| {
+            let members = replica.status().membership();
+            members.voters().filter(|id| !members.is_witness(*id)).count() > 1
+        };
+        while self.led().any(has_successor) {
+            if self.host.monotonic() >= deadline {
+                return Err(TransferError::TimedOut);
+            }
+            self.sleep(TICK).await;
+        }
+        Ok(())
+    }
+
+    async fn run(self: Arc<Self>, resources: Resources) {
+        let stop = async {
+            drop(self.stop_request.wait().await);
+            self.stop_groups().await
+        };
+        // The beacons continue during the stop, because the leaders are still being transferred.
+        let outcome = select(pin!(stop), pin!(self.watch())).await.factor_first().0;
+        self.endpoint.flush();
+        drop(resources);
+        self.stopped.set(outcome);
+    }
+
+    /// Sends beacons and balances the leaders, forever.
+    async fn watch(&self) -> Result<(), StopReason> {
+        let mut balancer = Balancer::default();
+        let mut tick = 0;
+        loop {
+            tick += 1;
+            let report = self.report();
+            self.endpoint.tick(report);
+            let peers = self.endpoint.peers();
+            if tick % BALANCE_TICKS == 0 {
+                self.leaders.sample_latency(&peers);
+            }
+            if tick % BALANCE_TICKS == 0 || self.is_draining.load(Ordering::Relaxed) {
+                balancer.balance(self.host.monotonic(), report, &peers, self.led());
+            }
+            self.sleep(TICK).await;
+        }
+    }
+
+    /// Returns the first failure of any replica.
+    async fn stop_groups(&self) -> Result<(), StopReason> {
+        let stops: Vec<_> = self.replicas.read().values().flatten().map(Replica::stop).collect();
+        let outcomes = join_all(stops).await;
+        // Another thread may still be opening or removing a group.
+        while self.endpoint.link_count() > 0 {
+            self.sleep(TICK).await;
+        }
+        outcomes.into_iter().collect()
+    }
+
+    fn led(&self) -> impl Iterator<Item = (u64, Replica<M>)> {
+        self.leaders.groups().into_iter().filter_map(|group| Some((group, self.get(group).ok()?)))
+    }
+
+    async fn sleep(&self, delay: Duration) {
+        self.host.sleep_until(self.host.monotonic() + delay).await;
+    }
+}
+
+/// What a host releases when its task ends, even though handles to it remain.
+struct Resources {
+    endpoint: Arc<Endpoint>,
+    _lock: Box<dyn DiskLock>,
+}
+
+impl Drop for Resources {
+    fn drop(&mut self) {
+        self.endpoint.close();
+    }
+}

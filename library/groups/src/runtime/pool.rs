@@ -1,0 +1,139 @@
+//! A pool of threads that poll tasks in the order in which they were woken.
+//!
+//! A task may block. If all threads are blocked, the pool adds another, so that a slow group cannot
+//! stall the others. A general-purpose pool for blocking work would instead add a thread for every
+//! task of a burst, and a burst involves all groups.
+
+use std::collections::VecDeque;
+use std::panic::catch_unwind;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use async_task::{Runnable, Task};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+/// The time after which an unused thread exits, unless it is the last one.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The limit of growth, which a pool only reaches if as many tasks hang.
+const THREADS_MAX: usize = 256;
+
+pub(super) struct Pool {
+    name: &'static str,
+    /// The number of threads that the pool starts without waiting.
+    size: usize,
+    state: Mutex<State>,
+    has_task: Condvar,
+    has_backlog: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    queue: VecDeque<Runnable>,
+    threads: usize,
+    polls: u64,
+    is_closed: bool,
+}
+
+impl Pool {
+    pub(super) fn new(name: &'static str, size: usize) -> Arc<Self> {
+        let (state, has_task, has_backlog) = Default::default();
+        Arc::new(Self { name, size, state, has_task, has_backlog })
+    }
+
+    /// Starts the first thread, so that a later lack of threads only costs time.
+    pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
+        self.add_thread(&mut self.state.lock())
+    }
+
+    /// Adds a thread whenever tasks have waited for `patience`, and none of them has started.
+    pub(super) fn grow_after(self: &Arc<Self>, patience: Duration) -> io::Result<()> {
+        let pool = self.clone();
+        thread::Builder::new()
+            .name("groups-watchdog".into())
+            .spawn(move || pool.watch(patience))?;
+        Ok(())
+    }
+
+    pub(super) fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
+        let pool = self.clone();
+        detach(async_task::spawn(future, move |task| pool.push(task)));
+    }
+
+    /// Runs a future that is not `Send`. The pool must have one thread, and must not grow.
+    pub(super) fn spawn_pinned<F: Future<Output = ()> + 'static>(
+        self: &Arc<Self>,
+        create: impl FnOnce() -> F + Send + 'static,
+    ) {
+        let pool = self.clone();
+        self.spawn(async {
+            detach(async_task::spawn_local(create(), move |task| pool.push(task)))
+        });
+    }
+
+    /// Makes the threads exit. No task may be left.
+    pub(super) fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.has_task.notify_all();
+        self.has_backlog.notify_all();
+    }
+
+    fn push(self: &Arc<Self>, task: Runnable) {
+        let mut state = self.state.lock();
+        state.queue.push_back(task);
+        if self.has_task.notify_one() {
+            return;
+        }
+        if state.threads >= self.size || self.add_thread(&mut state).is_err() {
+            self.has_backlog.notify_one();
+        }
+    }
+
+    fn add_thread(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+        let pool = self.clone();
+        thread::Builder::new().name(self.name.into()).spawn(move || pool.work())?;
+        state.threads += 1;
+        Ok(())
+    }
+
+    fn work(&self) {
+        let mut state = self.state.lock();
+        while !state.is_closed {
+            if let Some(task) = state.queue.pop_front() {
+                state.polls += 1;
+                // A panic ends only its task, and the panic hook has reported it.
+                drop(MutexGuard::unlocked(&mut state, || catch_unwind(|| task.run())));
+            } else if self.has_task.wait_for(&mut state, IDLE_TIMEOUT).timed_out()
+                && state.queue.is_empty()
+                && state.threads > 1
+            {
+                break;
+            }
+        }
+        state.threads -= 1;
+    }
+
+    fn watch(self: &Arc<Self>, patience: Duration) {
+        let mut state = self.state.lock();
+        while !state.is_closed {
+            if state.queue.is_empty() {
+                self.has_backlog.wait(&mut state);
+            }
+            let has_waited = !state.queue.is_empty();
+            let polls = state.polls;
+            MutexGuard::unlocked(&mut state, || thread::sleep(patience));
+            if has_waited
+                && state.polls == polls
+                && state.threads < THREADS_MAX
+                && let Err(error) = self.add_thread(&mut state)
+            {
+                tracing::debug!(%error, "cannot add a thread");
+            }
+        }
+    }
+}
+
+fn detach((runnable, task): (Runnable, Task<()>)) {
+    task.detach();
+    runnable.schedule();
+}

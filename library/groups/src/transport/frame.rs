@@ -1,0 +1,103 @@
+//! The payloads of the frames between two hosts. `littleraft-net` adds the length and the checksum.
+//!
+//! | First byte | Remainder |
+//! |---|---|
+//! | 0 | A [`Beacon`], in CBOR |
+//! | 1 | Any number of messages, each after its group (`u64`) and its length (`u32`), little-endian |
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use littleraft::transport::{Codec, Message};
+use littleraft_core::{DecodeError, Instant};
+use minicbor::{Decode, Encode};
+
+const BEACON: u8 = 0;
+const MESSAGES: u8 = 1;
+
+/// The heartbeat of a host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Encode, Decode)]
+pub(super) struct Beacon {
+    #[n(0)]
+    pub(super) host: u64,
+    /// A random number that changes when the host restarts.
+    #[n(1)]
+    pub(super) process: u64,
+    /// The sender's clock.
+    #[n(2)]
+    pub(super) sent: Instant,
+    /// The recipient's clock in its last beacon, plus the time since that arrived. The recipient
+    /// computes the round trip from it.
+    #[n(3)]
+    pub(super) echo: Option<Instant>,
+    #[n(4)]
+    pub(super) report: Report,
+}
+
+/// What a host publishes about itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Encode, Decode)]
+pub(crate) struct Report {
+    /// The number of groups that it leads.
+    #[n(0)]
+    pub(crate) leaders: u64,
+    #[n(1)]
+    pub(crate) is_draining: bool,
+    /// The range of its recent latencies.
+    #[n(2)]
+    pub(crate) min_latency: Duration,
+    #[n(3)]
+    pub(crate) max_latency: Duration,
+    #[n(4)]
+    pub(crate) admin_port: Option<u16>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Frame {
+    Beacon(Beacon),
+    /// The encoded messages, each with its group.
+    Messages(Vec<(u64, Bytes)>),
+}
+
+impl Beacon {
+    pub(super) fn to_frame(self) -> Vec<u8> {
+        let mut frame = vec![BEACON];
+        minicbor::encode(self, &mut frame).expect("vector should grow");
+        frame
+    }
+}
+
+/// Appends a message to a frame, which may be empty.
+pub(super) fn append(frame: &mut BytesMut, group: u64, message: &Message) {
+    if frame.is_empty() {
+        frame.put_u8(MESSAGES);
+    }
+    frame.put_u64_le(group);
+    frame.put_u32_le(0);
+    let start = frame.len();
+    Codec::encode(message, frame);
+    let length = u32::try_from(frame.len() - start).expect("message should be smaller than 4 GiB");
+    frame[start - size_of::<u32>()..start].copy_from_slice(&length.to_le_bytes());
+}
+
+pub(super) fn decode(frame: &[u8]) -> Result<Frame, DecodeError> {
+    match frame.split_first() {
+        Some((&BEACON, beacon)) => minicbor::decode(beacon)
+            .map(Frame::Beacon)
+            .map_err(|error| DecodeError::Invalid(error.to_string())),
+        Some((&MESSAGES, messages)) => {
+            split(messages).map(Frame::Messages).ok_or(DecodeError::Truncated)
+        }
+        _ => Err(DecodeError::Invalid("the peer does not use `littleraft-groups`".into())),
+    }
+}
+
+fn split(mut rest: &[u8]) -> Option<Vec<(u64, Bytes)>> {
+    let mut messages = Vec::new();
+    while !rest.is_empty() {
+        let group = rest.try_get_u64_le().ok()?;
+        let length = rest.try_get_u32_le().ok()?;
+        // The copy keeps one group's entry from retaining the messages of all others.
+        messages.push((group, Bytes::copy_from_slice(rest.split_off(..length as usize)?)));
+    }
+    Some(messages)
+}

@@ -1,0 +1,181 @@
+//! Detects the failure of a host once, on behalf of all groups.
+//!
+//! Each host sends a beacon per tick to the hosts that its groups send to. A host is *down* if its
+//! beacons stop, if it refuses connections, or briefly after it has restarted. The groups then
+//! start the early election of `Inbox::crashed`. A false report is harmless, because the voters
+//! that still have a leader reject a pre-vote (thesis §9.6).
+//!
+//! Time is counted in ticks, so that a pause of this process does not make it suspect the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use littleraft_core::Instant;
+
+use super::frame::{Beacon, Report};
+
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+/// The silence after which a host is down, apart from [`SILENT_ROUND_TRIPS`] for a slow network.
+const SILENT_TICKS: u32 = 6;
+const SILENT_ROUND_TRIPS: u32 = 4;
+/// The range of the delay between two reports about a host. Each one wakes all groups, but a late
+/// heartbeat may have undone the previous one.
+const BACKOFF_TICKS_MIN: u32 = 3;
+const BACKOFF_TICKS_MAX: u32 = 100;
+/// The time after which an address that no group uses is forgotten.
+const UNUSED_TICKS: u32 = 300;
+
+/// What all groups must learn about the host at an address.
+#[derive(Debug, PartialEq)]
+pub(super) struct Failure {
+    pub(super) address: String,
+    pub(super) has_crashed: bool,
+    pub(super) reason: Reason,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Reason {
+    Unreachable(String),
+    Rejected(String),
+}
+
+/// Another host, according to its beacons.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerStatus {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) is_up: bool,
+    pub(crate) round_trip: Duration,
+    pub(crate) report: Report,
+}
+
+/// The hosts by address.
+#[derive(Default)]
+pub(super) struct Peers(BTreeMap<String, Peer>);
+
+#[derive(Default)]
+struct Peer {
+    /// Zero until a group has addressed a member there.
+    id: u64,
+    /// The last beacon, and the time of its arrival.
+    beacon: Option<(Beacon, Instant)>,
+    round_trip: Duration,
+    silent_ticks: u32,
+    unused_ticks: u32,
+    is_down: bool,
+    /// The last error of the connection, until it has been reported.
+    error: Option<Reason>,
+    /// The ticks until the next report, and the number after that one.
+    wait_ticks: u32,
+    backoff_ticks: u32,
+}
+
+impl Peers {
+    /// Advances the time, and returns the reports that are due. `recipients` has the addresses that
+    /// were used since the last tick, each with the id of its host.
+    pub(super) fn tick(&mut self, recipients: BTreeMap<String, u64>) -> Vec<Failure> {
+        for (address, id) in recipients {
+            let peer = self.0.entry(address).or_default();
+            peer.id = if id == 0 { peer.id } else { id };
+            peer.unused_ticks = 0;
+        }
+        self.0.retain(|_, peer| peer.unused_ticks < UNUSED_TICKS);
+        self.0.iter_mut().filter_map(|(address, peer)| peer.tick(address)).collect()
+    }
+
+    /// Returns the beacon for each address.
+    pub(super) fn beacons(&self, own: Beacon) -> Vec<(String, Beacon)> {
+        let beacon = |(address, peer): (&String, &Peer)| {
+            let echo = peer.beacon.map(|(beacon, arrival)| beacon.sent + (own.sent - arrival));
+            (address.clone(), Beacon { echo, ..own })
+        };
+        self.0.iter().map(beacon).collect()
+    }
+
+    /// Records a beacon, and returns a report if its host has restarted unnoticed.
+    pub(super) fn handle_beacon(&mut self, now: Instant, beacon: Beacon) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        for (address, peer) in self.0.iter_mut().filter(|(_, peer)| peer.id == beacon.host) {
+            let previous = peer.beacon.replace((beacon, now));
+            if previous.is_some_and(|(previous, _)| previous.process != beacon.process) {
+                failures.extend(peer.fail(address, "the host has restarted"));
+            }
+            if peer.is_down {
+                tracing::info!("host {} at {address} is up", peer.id);
+                peer.wait_ticks = 0;
+            }
+            peer.is_down = false;
+            peer.silent_ticks = 0;
+            peer.round_trip = beacon.echo.map_or(peer.round_trip, |echo| now - echo);
+        }
+        failures
+    }
+
+    /// Records that the process at `address` has ended, and returns a report if that is new.
+    pub(super) fn handle_crash(&mut self, address: &str) -> Option<Failure> {
+        self.0.get_mut(address)?.fail(address, "connection refused")
+    }
+
+    /// Records an error of the connection, which a later tick reports.
+    pub(super) fn handle_error(&mut self, address: &str, reason: Reason) {
+        let peer = self.0.entry(address.into()).or_default();
+        // A rejection also fails the connection, but is the better explanation.
+        if !matches!(peer.error, Some(Reason::Rejected(_))) {
+            peer.error = Some(reason);
+        }
+    }
+
+    /// Returns the hosts that share a group with this one, by id. If a host has several addresses,
+    /// the one that was used last counts.
+    pub(super) fn statuses(&self) -> BTreeMap<u64, PeerStatus> {
+        let mut peers: Vec<_> = self.0.iter().filter(|(_, peer)| peer.id != 0).collect();
+        peers.sort_by_key(|(_, peer)| peer.unused_ticks);
+        let status = |(address, peer): (&String, &Peer)| PeerStatus {
+            id: peer.id,
+            address: address.clone(),
+            is_up: peer.beacon.is_some() && !peer.is_down,
+            round_trip: peer.round_trip,
+            report: peer.beacon.map(|(beacon, _)| beacon.report).unwrap_or_default(),
+        };
+        peers.into_iter().rev().map(status).map(|status| (status.id, status)).collect()
+    }
+}
+
+impl Peer {
+    fn tick(&mut self, address: &str) -> Option<Failure> {
+        self.unused_ticks += 1;
+        self.wait_ticks = self.wait_ticks.saturating_sub(1);
+        if self.id != 0 {
+            self.silent_ticks = self.silent_ticks.saturating_add(1);
+        }
+        let allowance = self.round_trip.saturating_mul(SILENT_ROUND_TRIPS);
+        if TICK * self.silent_ticks.saturating_sub(SILENT_TICKS) > allowance && !self.is_down {
+            return self.fail(address, "the host is silent");
+        }
+        if self.wait_ticks > 0 || !self.is_down && self.error.is_none() {
+            return None;
+        }
+        if self.is_down {
+            self.backoff_ticks = BACKOFF_TICKS_MAX.min(2 * self.backoff_ticks);
+        } else {
+            self.backoff_ticks = BACKOFF_TICKS_MIN;
+        }
+        Some(self.report(address, "the host is silent"))
+    }
+
+    fn fail(&mut self, address: &str, reason: &str) -> Option<Failure> {
+        if self.is_down {
+            return None;
+        }
+        tracing::warn!("host {} at {address} is down: {reason}", self.id);
+        self.is_down = true;
+        self.backoff_ticks = BACKOFF_TICKS_MIN;
+        Some(self.report(address, reason))
+    }
+
+    fn report(&mut self, address: &str, reason: &str) -> Failure {
+        self.wait_ticks = self.backoff_ticks;
+        let reason = self.error.take().unwrap_or_else(|| Reason::Unreachable(reason.into()));
+        Failure { address: address.into(), has_crashed: self.is_down, reason }
+    }
+}

@@ -1,0 +1,57 @@
+//! The network on TCP and TLS.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use littleraft::transport::{Message, MessageClass};
+use littleraft_net::{Handler, Reason, Rejection, Side, Tcp};
+
+use super::outbox::FRAME_BYTES;
+use super::{Endpoint, MESSAGE_BYTES_MAX, Network, peers};
+use crate::options::Options;
+
+/// Binds the host's port, and starts to pass frames to `endpoint`.
+pub(crate) fn listen(options: &Options, endpoint: Arc<Endpoint>) -> io::Result<Box<dyn Network>> {
+    let max_frame_bytes = MESSAGE_BYTES_MAX + 2 * FRAME_BYTES;
+    let limits = littleraft_net::Options { max_frame_bytes, ..Default::default() };
+    let address = options.listen.as_ref().unwrap_or(&options.address);
+    let listener = Tcp::bind(address, limits).map_err(io::Error::other)?;
+    Ok(Box::new(listener.secured_by(options.tls.clone()).start(Arc::new(Incoming(endpoint)))?))
+}
+
+impl Network for Tcp {
+    fn send(&self, address: &str, class: MessageClass, frame: &[u8]) {
+        self.send_payload(address, class, frame);
+    }
+}
+
+struct Incoming(Arc<Endpoint>);
+
+impl Handler for Incoming {
+    fn deliver(&self, _: Message) {
+        unreachable!("`deliver_payload` should handle all frames");
+    }
+
+    fn deliver_payload(&self, payload: Bytes) -> Result<(), Reason> {
+        self.0.receive(&payload).map_err(Reason::Undecodable)
+    }
+
+    fn unreachable(&self, address: &str, error: &io::Error) {
+        self.0.connection_failed(address, peers::Reason::Unreachable(error.to_string()));
+    }
+
+    fn crashed(&self, address: &str) {
+        self.0.crashed(address);
+    }
+
+    fn rejected(&self, rejection: Rejection) {
+        tracing::warn!(%rejection, "connection rejected");
+        let Rejection { side, address, reason, .. } = rejection;
+        if side == Side::Dialing
+            && matches!(reason, Reason::ByPeer(_) | Reason::VersionMismatch { .. })
+        {
+            self.0.connection_failed(&address, peers::Reason::Rejected(reason.to_string()));
+        }
+    }
+}
