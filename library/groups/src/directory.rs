@@ -95,3 +95,51 @@ impl Directory {
         self.root.join(parent).join(group.to_string())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use littleraft_testing::internal::disk::{Failure, SimDisk};
+    use littleraft_testing::internal::random::Random;
+
+    use super::*;
+
+    const FILES: [&str; 3] = ["data.member", "data/log", "data/snapshots/1"];
+
+    fn open(disk: &SimDisk) -> Directory {
+        Directory::open(Arc::new(disk.clone()), Path::new("/host")).unwrap().0
+    }
+
+    #[test]
+    fn removal_is_atomic_under_power_loss_at_every_operation() {
+        for (operations, seed) in (0..20).flat_map(|count| (0..20).map(move |seed| (count, seed))) {
+            let disk = SimDisk::default();
+            for file in FILES {
+                disk.replace_file(&Path::new("/host/groups/7").join(file), b"data").unwrap();
+            }
+            let directory = open(&disk);
+            disk.fail_after(operations, Failure::Power);
+            let is_done = directory.remove(7).is_ok();
+            assert!(is_done || operations < 19, "the last round should not be interrupted");
+            disk.cut_power(&mut Random::new(seed));
+
+            let directory = open(&disk);
+            let files = disk.paths().into_iter().filter(|path| !path.starts_with("/host/removed"));
+            if directory.groups().unwrap().is_empty() {
+                assert!(directory.was_removed(7).unwrap());
+                assert_eq!(files.count(), 0);
+            } else {
+                assert!(!is_done);
+                assert_eq!(files.count(), FILES.len());
+            }
+        }
+    }
+
+    #[test]
+    fn groups_are_sorted_by_number_and_other_names_are_ignored() {
+        let disk = SimDisk::default();
+        for name in ["10", "9", "007", "notes"] {
+            disk.create(&Path::new("/host/groups").join(name).join("data.member")).unwrap();
+        }
+        assert_eq!(open(&disk).groups().unwrap(), [9, 10]);
+    }
+}

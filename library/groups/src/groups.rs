@@ -321,3 +321,31 @@ impl<M: RawStateMachine> Drop for Handle<M> {
         self.node.request_stop();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use littleraft::membership::Witness;
+    use littleraft_test_support::free_address;
+
+    use super::*;
+
+    #[test]
+    fn group_is_rejected_if_the_descriptors_would_not_suffice() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::new(1, free_address(), dir.path());
+        let runtime = Runtime::start(1).unwrap();
+        let listen = |endpoint| tcp::listen(&options, endpoint);
+        let start = |_, builder: Builder<Witness>| builder.start_witness();
+        let groups =
+            Groups::start_on(&options, runtime.host(), Arc::new(RealDisk), listen, 270, start)
+                .unwrap();
+        groups.open(1).unwrap();
+        let error = groups.open(2).unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "the process may open 270 files, but its groups need 272; raise `ulimit -Hn`"
+        );
+        assert_eq!(groups.list().unwrap(), [1]);
+        groups.stop().wait().unwrap();
+    }
+}

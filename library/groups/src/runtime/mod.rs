@@ -136,3 +136,43 @@ impl Host for SharedHost {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use littleraft_test_support::until;
+
+    use super::*;
+
+    #[test]
+    fn threads_end_with_the_last_task() {
+        let runtime = Runtime::start(2).unwrap();
+        let pools: Vec<_> = runtime.pools().map(Arc::downgrade).collect();
+        let timers = Arc::downgrade(&runtime.timers);
+        let host = runtime.host();
+        let (sender, finished) = channel();
+        let timer = host.sleep_until(host.monotonic() + Duration::from_millis(20));
+        let task = timer.map(move |()| sender.send(()).unwrap());
+        host.spawn(TaskKind::Raft, Box::new(|| task.boxed_local())).unwrap();
+        drop(runtime);
+
+        finished.recv().unwrap();
+        until("the pools to end", || pools.iter().all(|pool| pool.strong_count() == 0));
+        assert!(host.spawn_worker(TaskKind::Log, async {}.boxed()).is_err());
+        drop(host);
+        until("the timers to end", || timers.strong_count() == 0);
+    }
+
+    #[test]
+    fn panic_ends_only_its_task() {
+        let runtime = Runtime::start(1).unwrap();
+        let (sender, finished) = channel();
+        let host = runtime.host();
+        host.spawn(TaskKind::Raft, Box::new(|| async { panic!("expected") }.boxed_local()))
+            .unwrap();
+        let task = async move { sender.send(()).unwrap() };
+        host.spawn(TaskKind::Raft, Box::new(|| task.boxed_local())).unwrap();
+        finished.recv_timeout(Duration::from_secs(60)).unwrap();
+    }
+}

@@ -101,3 +101,51 @@ fn split(mut rest: &[u8]) -> Option<Vec<(u64, Bytes)>> {
     }
     Some(messages)
 }
+
+#[cfg(test)]
+mod tests {
+    use littleraft_core::MemberId;
+    use littleraft_core::message::Body;
+
+    use super::*;
+
+    fn message() -> Message {
+        let id = MemberId::new(1, 2);
+        Message { cluster: 3, from: id, to: id, process: 4, term: 5, body: Body::Stopped }
+    }
+
+    fn two_messages() -> BytesMut {
+        let mut frame = BytesMut::new();
+        append(&mut frame, 7, &message());
+        append(&mut frame, u64::MAX, &message());
+        frame
+    }
+
+    #[test]
+    fn frames_survive_a_round_trip() {
+        let encoded = message().to_bytes();
+        let expected = Frame::Messages(vec![(7, encoded.clone()), (u64::MAX, encoded)]);
+        assert_eq!(decode(&two_messages()).unwrap(), expected);
+        let beacon = Beacon { host: 2, echo: Some(Instant::ZERO), ..Beacon::default() };
+        assert_eq!(decode(&beacon.to_frame()).unwrap(), Frame::Beacon(beacon));
+    }
+
+    #[test]
+    fn message_of_a_single_replica_is_rejected_with_the_reason() {
+        let error = decode(&message().to_bytes()).unwrap_err();
+        assert!(error.to_string().contains("does not use `littleraft-groups`"), "{error}");
+    }
+
+    #[test]
+    fn corrupted_frames_never_panic() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for frame in [two_messages().to_vec(), Beacon::default().to_frame()] {
+            for _ in 0..20_000 {
+                let mut frame = frame[..random.usize(1..=frame.len())].to_vec();
+                let at = random.usize(..frame.len());
+                frame[at] = random.u8(..);
+                drop(decode(&frame));
+            }
+        }
+    }
+}

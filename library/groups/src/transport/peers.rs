@@ -179,3 +179,73 @@ impl Peer {
         Failure { address: address.into(), has_crashed: self.is_down, reason }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEACON: Beacon = Beacon {
+        host: 2,
+        process: 1,
+        sent: Instant::ZERO,
+        echo: None,
+        report: Report {
+            leaders: 0,
+            is_draining: false,
+            min_latency: Duration::ZERO,
+            max_latency: Duration::ZERO,
+            admin_port: None,
+        },
+    };
+
+    fn with_peer(round_trip: Duration) -> Peers {
+        let mut peers = Peers::default();
+        peers.tick([("second".into(), 2)].into());
+        peers.handle_beacon(
+            Instant::ZERO + round_trip,
+            Beacon { echo: Some(Instant::ZERO), ..BEACON },
+        );
+        peers
+    }
+
+    /// Returns the ticks at which a report is due, while the groups use the peer.
+    fn reports(peers: &mut Peers, ticks: u32) -> Vec<u32> {
+        (1..=ticks).filter(|_| !peers.tick([("second".into(), 2)].into()).is_empty()).collect()
+    }
+
+    #[test]
+    fn silent_host_is_reported_with_a_backoff() {
+        let ticks = reports(&mut with_peer(Duration::ZERO), 400);
+        assert_eq!(ticks, [7, 10, 16, 28, 52, 100, 196, 296, 396]);
+    }
+
+    #[test]
+    fn distant_host_may_be_silent_for_longer() {
+        assert_eq!(reports(&mut with_peer(6 * TICK), 31), [31]);
+    }
+
+    #[test]
+    fn restart_is_reported_once() {
+        let mut peers = with_peer(Duration::ZERO);
+        let restarted = Beacon { process: 2, ..BEACON };
+        assert!(peers.handle_beacon(Instant::ZERO, restarted)[0].has_crashed);
+        assert_eq!(peers.handle_beacon(Instant::ZERO, restarted), []);
+        assert!(reports(&mut peers, 5).is_empty());
+    }
+
+    #[test]
+    fn error_of_a_connection_is_not_a_crash() {
+        let mut peers = with_peer(Duration::ZERO);
+        let reason = Reason::Unreachable("the send queue is full".into());
+        peers.handle_error("second", reason.clone());
+        let expected = Failure { address: "second".into(), has_crashed: false, reason };
+        assert_eq!(peers.tick([].into()), [expected]);
+    }
+
+    #[test]
+    fn unused_address_is_forgotten() {
+        let mut peers = with_peer(Duration::ZERO);
+        (0..=UNUSED_TICKS).for_each(|_| drop(peers.tick([].into())));
+        assert!(peers.beacons(BEACON).is_empty());
+    }
+}

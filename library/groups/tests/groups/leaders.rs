@@ -1,0 +1,144 @@
+//! The distribution of the leaders.
+
+use littleraft::membership::MemberChange;
+use littleraft_testing::Work;
+use tokio::time::{sleep, timeout};
+
+use crate::common::{Cluster, SECOND, app, await_leaders, leaders, terms, test, write_all};
+
+#[tokio::test(start_paused = true)]
+async fn leaders_spread_evenly_and_then_stay() {
+    let test = test(12).seeds(1..=3);
+    test.run(async |cluster| {
+        await_leaders(&cluster, 5 * SECOND, &[4, 4, 4]).await;
+        cluster.crash(2);
+        await_leaders(&cluster, 5 * SECOND, &[6, 0, 6]).await;
+        cluster.restart(2).unwrap();
+        await_leaders(&cluster, 5 * SECOND, &[4, 4, 4]).await;
+        sleep(SECOND).await;
+        let before = terms(&cluster, 1);
+        sleep(60 * SECOND).await;
+        assert_eq!(terms(&cluster, 1), before);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_host_receives_leaders() {
+    let test = test(8);
+    test.run(async |cluster| {
+        cluster.start_groups(4, &app(8)).unwrap();
+        for group in 0..8 {
+            let change = MemberChange::new().add(4, cluster.address(4));
+            cluster.group(group).replica(1).change_members(change).await.unwrap();
+        }
+        await_leaders(&cluster, 10 * SECOND, &[2; 4]).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn priority_takes_precedence_over_balance() {
+    let test = test(3);
+    test.run(async |cluster| {
+        for group in 0..3 {
+            let change = MemberChange::new().set_priority(2, 1);
+            cluster.group(group).replica(1).change_members(change).await.unwrap();
+        }
+        await_leaders(&cluster, 60 * SECOND, &[0, 3, 0]).await;
+        sleep(SECOND).await;
+        let before = terms(&cluster, 1);
+        sleep(60 * SECOND).await;
+        assert_eq!(terms(&cluster, 1), before);
+        cluster.groups(2).drain().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drained_host_leads_nothing_until_it_resumes() {
+    let test = test(6);
+    test.run(async |cluster| {
+        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+        timeout(SECOND, cluster.groups(1).drain()).await.unwrap().unwrap();
+        assert_eq!(leaders(&cluster)[0], 0);
+        await_leaders(&cluster, 5 * SECOND, &[0, 3, 3]).await;
+        sleep(SECOND).await;
+        let before = terms(&cluster, 1);
+        sleep(10 * SECOND).await;
+        assert_eq!(terms(&cluster, 1), before);
+        cluster.groups(1).resume();
+        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_fails_without_a_successor() {
+    let test = test(3);
+    test.run(async |cluster| {
+        await_leaders(&cluster, 5 * SECOND, &[1, 1, 1]).await;
+        let drains = [1, 2, 3].map(|id| cluster.groups(id).drain());
+        let results = futures_util::future::join_all(drains).await;
+        assert!(results.iter().any(Result::is_err));
+        write_all(&cluster, 1, "still available").await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_ignores_a_group_without_another_voter() {
+    let test = test(2).replicas(1);
+    test.run(async |cluster| cluster.groups(1).drain().await.unwrap()).await;
+}
+
+async fn write_for_seconds(cluster: &Cluster, seconds: u32) {
+    for _ in 0..2 * seconds {
+        timeout(SECOND, write_all(cluster, 2, "x")).await.unwrap();
+        sleep(SECOND / 2).await;
+    }
+}
+
+async fn slow_host_leads_nothing(slow_down: fn(&Cluster)) {
+    let test = test(6).production_retention();
+    test.run(async |cluster| {
+        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+        slow_down(&cluster);
+        write_for_seconds(&cluster, 15).await;
+        assert_eq!(leaders(&cluster), [0, 3, 3]);
+        let before = terms(&cluster, 2);
+        write_for_seconds(&cluster, 40).await;
+        assert_eq!(terms(&cluster, 2), before);
+        cluster.heal();
+        await_leaders(&cluster, 40 * SECOND, &[2, 2, 2]).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_with_a_slow_disk_leads_nothing() {
+    slow_host_leads_nothing(|cluster| cluster.slow_down(1, Work::Sync, SECOND / 10)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_with_a_slow_network_leads_nothing() {
+    slow_host_leads_nothing(|cluster| cluster.delay(1, SECOND / 20)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_with_a_hung_disk_delays_groups_only_once_per_backoff() {
+    let test = test(6);
+    test.run(async |cluster| {
+        cluster.groups(1).drain().await.unwrap();
+        await_leaders(&cluster, 5 * SECOND, &[0, 3, 3]).await;
+        sleep(SECOND).await;
+        cluster.slow_down(1, Work::Sync, 1_000 * SECOND);
+        cluster.groups(1).resume();
+        sleep(10 * SECOND).await;
+        for _ in 0..10 {
+            timeout(SECOND / 2, write_all(&cluster, 2, "x")).await.unwrap();
+            sleep(SECOND).await;
+        }
+    })
+    .await;
+}

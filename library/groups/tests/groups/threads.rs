@@ -1,0 +1,208 @@
+//! Hosts with real threads, sockets and files.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock};
+
+use littleraft::config::Tls;
+use littleraft::{Context, Replica, StateMachine};
+use littleraft_groups::{Error, Groups, Options};
+use littleraft_test_support::{Authority, Watchdog, eventually, free_address, until};
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use crate::common::Journal;
+
+struct Hosts {
+    dir: TempDir,
+    members: Vec<(u64, String)>,
+    _watchdog: Watchdog,
+}
+
+impl Hosts {
+    fn new(count: u64) -> Self {
+        let members = (1..=count).map(|id| (id, free_address().to_string())).collect();
+        Self { dir: TempDir::new().unwrap(), members, _watchdog: Watchdog::start() }
+    }
+
+    fn options(&self, id: u64) -> Options {
+        let dir = self.dir.path().join(id.to_string());
+        let mut options = Options::new(id, &self.members[id as usize - 1].1, dir);
+        options.threads = 1;
+        options
+    }
+
+    fn start<M: StateMachine + Default>(&self, options: Options, count: u64) -> Groups<M> {
+        let groups = Groups::start(options, |_, builder| builder.start(M::default)).unwrap();
+        for group in 0..count {
+            groups.create(group, self.members.clone()).unwrap();
+        }
+        groups
+    }
+
+    fn first_segment(&self, id: u64, group: u64) -> PathBuf {
+        let dir = self.options(id).dir.join(format!("groups/{group}/data"));
+        let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        files
+            .filter(|path| path.extension().is_some_and(|extension| extension == "wal"))
+            .min()
+            .unwrap()
+    }
+}
+
+fn write(groups: &Groups<Journal>, group: u64, command: &str) {
+    eventually(|| groups.get(group).unwrap().propose(command.into()).wait());
+}
+
+fn contains(groups: &Groups<Journal>, group: u64, command: &'static str) -> bool {
+    let find = move |journal: &Journal| journal.0.iter().any(|applied| applied == command);
+    eventually(|| groups.get(group).unwrap().read(find).wait())
+}
+
+#[test]
+fn hosts_replicate_over_tls_and_reject_another_authority() {
+    let hosts = Hosts::new(3);
+    let other_dir = TempDir::new().unwrap();
+    let [ours, other] = [hosts.dir.path(), other_dir.path()].map(Authority::new);
+    let start = |id: u64, authority: &Authority| {
+        let issued = authority.issue(&id.to_string());
+        let mut options = hosts.options(id);
+        options.tls = Some(Tls::from_files(issued.certificate, issued.key, ours.certificate()));
+        hosts.start::<Journal>(options, 2)
+    };
+    let [first, second, third] = [1, 2, 3].map(|id| start(id, &ours));
+    write(&first, 1, "secret");
+    assert!(contains(&third, 1, "secret") && !contains(&third, 0, "secret"));
+
+    third.stop().wait().unwrap();
+    let third = start(3, &other);
+    until("a TLS error", || {
+        let errors = third.get(0).unwrap().status().disconnected;
+        errors.values().any(|error| error.contains("TLS"))
+    });
+    for groups in [first, second, third] {
+        groups.stop().wait().unwrap();
+    }
+}
+
+#[test]
+fn corrupt_log_is_repaired_in_its_group_only() {
+    let hosts = Hosts::new(3);
+    let [first, second, third] = [1, 2, 3].map(|id| hosts.start::<Journal>(hosts.options(id), 2));
+    for command in ["to be corrupted", "later"] {
+        (0..2).for_each(|group| write(&third, group, command));
+    }
+    third.stop().wait().unwrap();
+    let segment = hosts.first_segment(3, 1);
+    let mut bytes = fs::read(&segment).unwrap();
+    let at = bytes.windows(9).position(|window| window == b"corrupted").unwrap();
+    bytes[at] ^= 1;
+    fs::write(segment, bytes).unwrap();
+
+    let third = hosts.start::<Journal>(hosts.options(3), 2);
+    assert!(contains(&third, 0, "later") && contains(&third, 1, "to be corrupted"));
+    let repaired = [0, 1].map(|group| third.get(group).unwrap().status().repair.is_some());
+    assert_eq!(repaired, [false, true]);
+    for groups in [first, second, third] {
+        groups.stop().wait().unwrap();
+    }
+}
+
+#[test]
+fn stop_releases_the_port_and_the_directory() {
+    let hosts = Hosts::new(1);
+    let groups = hosts.start::<Journal>(hosts.options(1), 2);
+    write(&groups, 1, "kept");
+    let mut elsewhere = hosts.options(1);
+    elsewhere.address = free_address().to_string();
+    let second = Groups::start(elsewhere, |_, builder| builder.start(Journal::default));
+    assert!(matches!(second, Err(Error::Locked(_))), "{second:?}");
+
+    groups.stop().wait().unwrap();
+    let restarted = hosts.start::<Journal>(hosts.options(1), 2);
+    assert!(contains(&restarted, 1, "kept"));
+
+    let replica = restarted.get(0).unwrap();
+    let stopped = restarted.stopped();
+    drop(restarted);
+    stopped.wait().unwrap();
+    assert!(replica.status().stopped.is_some());
+    TcpListener::bind(&hosts.members[0].1).unwrap();
+}
+
+#[test]
+fn invalid_options_are_rejected() {
+    let start = |options| Groups::start(options, |_, builder| builder.start(Journal::default));
+    let mut without_threads = Options::new(1, "localhost:1", "unused");
+    without_threads.threads = 0;
+    for options in [
+        Options::new(0, "localhost:1", "unused"),
+        Options::new(1, "0.0.0.0:1", "unused"),
+        without_threads,
+    ] {
+        assert!(matches!(start(options), Err(Error::Options(_))));
+    }
+}
+
+/// Blocks the commands of [`Gated`] while it is locked.
+static GATE: LazyLock<RwLock<()>> = LazyLock::new(RwLock::default);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Gated;
+
+impl StateMachine for Gated {
+    type Command = bool;
+    type Response = ();
+
+    fn apply(&mut self, blocks: bool, _: &Context) {
+        drop(blocks.then(|| GATE.read()));
+    }
+}
+
+#[test]
+fn blocked_state_machines_do_not_stall_other_groups() {
+    let hosts = Hosts::new(1);
+    let groups = hosts.start::<Gated>(hosts.options(1), 9);
+    let replicas: Vec<Replica<Gated>> = (0..9).map(|group| groups.get(group).unwrap()).collect();
+    replicas.iter().for_each(|replica| eventually(|| replica.propose(false).wait()));
+
+    let gate = GATE.write();
+    for replica in &replicas[1..] {
+        let committed = replica.status().committed;
+        drop(replica.propose(true));
+        until("the commit", || replica.status().committed > committed);
+    }
+    eventually(|| replicas[0].propose(false).wait());
+    drop(gate);
+    groups.stop().wait().unwrap();
+}
+
+#[test]
+fn slow_start_does_not_stall_other_groups() {
+    let hosts = Hosts::new(1);
+    let gate = Arc::new(RwLock::new(()));
+    let closed = gate.write();
+    let (started, has_started) = std::sync::mpsc::channel();
+    let shared = (gate.clone(), started);
+    let groups = Groups::start(hosts.options(1), move |group, builder| {
+        let (gate, started) = shared.clone();
+        builder.start(move || {
+            if group == 1 {
+                started.send(()).unwrap();
+                drop(gate.read());
+            }
+            Journal::default()
+        })
+    })
+    .unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| groups.create(1, hosts.members.clone()).unwrap());
+        has_started.recv().unwrap();
+        groups.create(0, hosts.members.clone()).unwrap();
+        write(&groups, 0, "x");
+        drop(closed);
+    });
+    groups.stop().wait().unwrap();
+}
