@@ -295,7 +295,8 @@ impl<M: RawStateMachine> Groups<M> {
         };
         let leaders = handle.node.leaders.clone();
         let listeners = handle.listeners.clone();
-        let builder = builder.group(settings).cluster(link).timing(limits::TIMING);
+        // The link stays reserved until the outcome is recorded, even if the replica fails earlier.
+        let builder = builder.group(settings).cluster(link.clone()).timing(limits::TIMING);
         let builder = builder.observer(move |event| {
             leaders.observe(group, event);
             listeners.read().iter().for_each(|listener| listener(group, event));

@@ -115,7 +115,7 @@ impl Endpoint {
         drop(network);
     }
 
-    /// Returns the transport of a group. Until it is dropped, the group cannot have another.
+    /// Returns the transport of a group. Until its last clone is dropped, the group cannot have another.
     pub(crate) fn link(self: &Arc<Self>, group: u64) -> Result<Link, Error> {
         let mut inboxes = self.inboxes.write();
         if inboxes.contains_key(&group) {
@@ -123,7 +123,7 @@ impl Endpoint {
         }
         inboxes.insert(group, None);
         self.unknown.lock().remove(&group);
-        Ok(Link { endpoint: self.clone(), group })
+        Ok(Link(Arc::new(Registration { endpoint: self.clone(), group })))
     }
 
     pub(crate) fn link_count(&self) -> usize {
@@ -217,19 +217,22 @@ impl Endpoint {
 }
 
 /// The transport of one group.
-pub(crate) struct Link {
+#[derive(Clone)]
+pub(crate) struct Link(Arc<Registration>);
+
+struct Registration {
     endpoint: Arc<Endpoint>,
     group: u64,
 }
 
 impl Cluster for Link {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.endpoint.inboxes.write().insert(self.group, Some(inbox));
+        self.0.endpoint.inboxes.write().insert(self.0.group, Some(inbox));
         Ok(())
     }
 
     fn send(&self, address: &str, message: Box<Message>) {
-        self.endpoint.outbox.push(address, self.group, &message);
+        self.0.endpoint.outbox.push(address, self.0.group, &message);
     }
 
     fn max_message_bytes(&self) -> usize {
@@ -237,7 +240,7 @@ impl Cluster for Link {
     }
 }
 
-impl Drop for Link {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.endpoint.inboxes.write().remove(&self.group);
     }

@@ -22,8 +22,11 @@ const SILENT_ROUND_TRIPS: u32 = 4;
 /// heartbeat may have undone the previous one.
 const BACKOFF_TICKS_MIN: u32 = 3;
 const BACKOFF_TICKS_MAX: u32 = 100;
-/// The time after which an address that no group uses is forgotten.
-const UNUSED_TICKS: u32 = 300;
+/// The time after which an address that no group uses is no longer watched. It exceeds the interval
+/// of a group's pings.
+const UNUSED_TICKS: u32 = 150;
+/// The time after which it no longer receives beacons, which its host has stopped expecting by then.
+const FORGOTTEN_TICKS: u32 = 2 * UNUSED_TICKS;
 
 /// What all groups must learn about the host at an address.
 #[derive(Debug, PartialEq)]
@@ -79,7 +82,7 @@ impl Peers {
             peer.id = if id == 0 { peer.id } else { id };
             peer.unused_ticks = 0;
         }
-        self.0.retain(|_, peer| peer.unused_ticks < UNUSED_TICKS);
+        self.0.retain(|_, peer| peer.unused_ticks < FORGOTTEN_TICKS);
         self.0.iter_mut().filter_map(|(address, peer)| peer.tick(address)).collect()
     }
 
@@ -118,9 +121,10 @@ impl Peers {
 
     /// Records an error of the connection, which a later tick reports.
     pub(super) fn handle_error(&mut self, address: &str, reason: Reason) {
-        let peer = self.0.entry(address.into()).or_default();
         // A rejection also fails the connection, but is the better explanation.
-        if !matches!(peer.error, Some(Reason::Rejected(_))) {
+        if let Some(peer) = self.0.get_mut(address)
+            && !matches!(peer.error, Some(Reason::Rejected(_)))
+        {
             peer.error = Some(reason);
         }
     }
@@ -128,7 +132,7 @@ impl Peers {
     /// Returns the hosts that share a group with this one, by id. If a host has several addresses,
     /// the one that was used last counts.
     pub(super) fn statuses(&self) -> BTreeMap<u64, PeerStatus> {
-        let mut peers: Vec<_> = self.0.iter().filter(|(_, peer)| peer.id != 0).collect();
+        let mut peers: Vec<_> = self.0.iter().filter(|(_, peer)| peer.is_watched()).collect();
         peers.sort_by_key(|(_, peer)| peer.unused_ticks);
         let status = |(address, peer): (&String, &Peer)| PeerStatus {
             id: peer.id,
@@ -142,10 +146,18 @@ impl Peers {
 }
 
 impl Peer {
+    fn is_watched(&self) -> bool {
+        self.id != 0 && self.unused_ticks < UNUSED_TICKS
+    }
+
     fn tick(&mut self, address: &str) -> Option<Failure> {
         self.unused_ticks += 1;
+        if self.unused_ticks >= UNUSED_TICKS {
+            self.silent_ticks = 0;
+            return None;
+        }
         self.wait_ticks = self.wait_ticks.saturating_sub(1);
-        if self.id != 0 {
+        if self.is_watched() {
             self.silent_ticks = self.silent_ticks.saturating_add(1);
         }
         let allowance = self.round_trip.saturating_mul(SILENT_ROUND_TRIPS);
@@ -164,7 +176,7 @@ impl Peer {
     }
 
     fn fail(&mut self, address: &str, reason: &str) -> Option<Failure> {
-        if self.is_down {
+        if self.is_down || !self.is_watched() {
             return None;
         }
         tracing::warn!("host {} at {address} is down: {reason}", self.id);
@@ -243,9 +255,16 @@ mod tests {
     }
 
     #[test]
-    fn unused_address_is_forgotten() {
+    fn unused_address_is_forgotten_without_a_report() {
         let mut peers = with_peer(Duration::ZERO);
-        (0..=UNUSED_TICKS).for_each(|_| drop(peers.tick([].into())));
+        for tick in 0..=FORGOTTEN_TICKS {
+            if tick < UNUSED_TICKS {
+                peers.handle_beacon(Instant::ZERO, BEACON);
+            } else {
+                peers.handle_error("second", Reason::Unreachable("connection refused".into()));
+            }
+            assert_eq!(peers.tick([].into()), []);
+        }
         assert!(peers.beacons(BEACON).is_empty());
     }
 }
