@@ -18,6 +18,8 @@ const shard = 1
 // Snapshots are disabled by default.
 type dragonboatCounter struct{ count uint64 }
 
+func newDragonboatCounter(_, _ uint64) sm.IStateMachine { return &dragonboatCounter{} }
+
 func (c *dragonboatCounter) Update(sm.Entry) (sm.Result, error) {
 	c.count++
 	return sm.Result{Value: c.count}, nil
@@ -49,17 +51,21 @@ func (r dragonboat) write(command []byte) error {
 	return err
 }
 
-func startDragonboat(id int, dir string, addresses []string) replica {
+func dragonboatMembers(addresses []string) map[uint64]string {
 	members := map[uint64]string{}
 	for index, address := range addresses {
 		members[uint64(index+1)] = address
 	}
+	return members
+}
+
+func startDragonboat(id int, dir string, addresses []string) replica {
 	expert := config.GetDefaultExpertConfig()
 	expert.LogDB, expert.LogDBFactory = config.GetSmallMemLogDBConfig(), tan.Factory
 	// dragonboat has no default timeouts. It gets our heartbeat and hashicorp's default election
 	// timeout.
 	host := must(db.NewNodeHost(config.NodeHostConfig{NodeHostDir: dir, RTTMillisecond: 50, RaftAddress: addresses[id-1], Expert: expert}))
 	settings := config.Config{ReplicaID: uint64(id), ShardID: shard, CheckQuorum: true, PreVote: true, ElectionRTT: 20, HeartbeatRTT: 1}
-	must(0, host.StartReplica(members, false, func(_, _ uint64) sm.IStateMachine { return &dragonboatCounter{} }, settings))
+	must(0, host.StartReplica(dragonboatMembers(addresses), false, newDragonboatCounter, settings))
 	return dragonboat{host, uint64(id), host.GetNoOPSession(shard)}
 }

@@ -1,0 +1,118 @@
+//! One host with many groups. `../../../hosts.py` describes the protocol.
+
+mod counter;
+mod ledger;
+mod slow_disk;
+
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{io, thread};
+
+use clap::{Args, Parser};
+use futures::future::join_all;
+use littleraft::raw::RawStateMachine;
+use littleraft_groups::{Groups, Options};
+use serde_json::Value;
+use tokio::time::sleep;
+
+/// The number of threads that create or open groups, each of which waits for the disk.
+const STARTING_THREADS: usize = 16;
+/// The pause after a failed request.
+const BACKOFF: Duration = Duration::from_millis(20);
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+#[derive(Parser)]
+enum Mode {
+    /// Runs counters, for `compare-groups`.
+    Counter {
+        /// The time that is added to each sync.
+        sync_delay_millis: u64,
+        #[command(flatten)]
+        host: Host,
+    },
+    /// Runs ledgers under continuous writes, for `check-groups`.
+    Ledger {
+        /// Creates the groups. Otherwise, the host opens those that it has or is missing.
+        #[arg(long)]
+        create: bool,
+        /// A number that no other process of the cluster has used.
+        writer: u64,
+        /// The file that receives the outcomes of the writes.
+        journal: PathBuf,
+        #[command(flatten)]
+        host: Host,
+    },
+}
+
+#[derive(Args)]
+struct Host {
+    /// The number of groups, whose ids start at zero.
+    groups: u64,
+    id: u64,
+    dir: PathBuf,
+    /// The addresses of all hosts, whose ids start at one.
+    #[arg(required = true)]
+    addresses: Vec<String>,
+}
+
+impl Host {
+    fn options(&self) -> Options {
+        Options::new(self.id, &self.addresses[self.id as usize - 1], &self.dir)
+    }
+
+    fn create_groups<M: RawStateMachine>(&self, groups: &Groups<M>) -> Result<()> {
+        let ids: Vec<_> = (0..self.groups).collect();
+        start_each(&ids, |group| Ok(groups.create(group, (1..).zip(&self.addresses)).map(drop)?))
+    }
+
+    /// Waits until each group is open, and has applied `command` on this host.
+    async fn write_to_all<M>(&self, groups: &Groups<M>, command: M::Command)
+    where
+        M: RawStateMachine<Command: Clone>,
+    {
+        let write = async |group| -> Result<M::Response> {
+            Ok(groups.get(group)?.propose(command.clone()).await?)
+        };
+        let retry = async |group| {
+            while write(group).await.is_err() {
+                sleep(BACKOFF).await;
+            }
+        };
+        join_all((0..self.groups).map(retry)).await;
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    match Mode::parse() {
+        Mode::Counter { sync_delay_millis, host } => {
+            counter::run(&host, Duration::from_millis(sync_delay_millis)).await
+        }
+        Mode::Ledger { create, writer, journal, host } => {
+            ledger::run(&host, create, writer, &journal).await
+        }
+    }
+}
+
+/// Calls `start` for each group, on several threads.
+fn start_each(groups: &[u64], start: impl Fn(u64) -> Result<()> + Sync) -> Result<()> {
+    let chunks = groups.chunks(groups.len().div_ceil(STARTING_THREADS).max(1));
+    thread::scope(|scope| {
+        let threads: Vec<_> = chunks
+            .map(|chunk| scope.spawn(|| chunk.iter().copied().try_for_each(&start)))
+            .collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("thread should not panic"))
+    })
+}
+
+/// Responds to the requests on the standard input, each of which is a name followed by numbers.
+async fn serve(mut respond: impl AsyncFnMut(&str, &[u64]) -> Result<Value>) -> Result<()> {
+    for line in io::stdin().lines() {
+        let line = line?;
+        let (name, numbers) = line.split_once(' ').unwrap_or((&line, ""));
+        let numbers = numbers.split_whitespace().map(|word| Ok(word.parse()?));
+        println!("{}", respond(name, &numbers.collect::<Result<Vec<_>>>()?).await?);
+    }
+    Ok(())
+}
