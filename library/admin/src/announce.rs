@@ -48,8 +48,12 @@ async fn try_announce<M: RawStateMachine>(
 
 /// Combines the host of a member's peer address with the admin port that it has announced.
 pub(crate) fn announced_address(member: &Member) -> Option<String> {
-    let port = member.admin_port?;
-    Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
+    with_port(&member.address, member.admin_port?)
+}
+
+/// Replaces the port of a `host:port`.
+pub(crate) fn with_port(address: &str, port: u16) -> Option<String> {
+    Some(format!("{}:{port}", address.rsplit_once(':')?.0))
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@
 //! # Features
 //!
 //! - `cli` (default): the command-line tool.
+//! - `groups`: `Admin::serve_groups` and `groups_shutdown_signal`, for a host that runs many groups
+//!   with `littleraft-groups`. The command-line tool supports such hosts without this feature.
 //! - `tls-ring`: TLS with `ring`, unless the process has installed another crypto provider.
 //!
 //! To read the source, start with `endpoint/mod.rs` and `cli/mod.rs`.
@@ -47,6 +49,8 @@ pub use self::endpoint::{Admin, ServeError};
 pub use self::expiry::register_certificate_metric;
 pub use self::http::RequestError;
 pub use self::metrics::register_metrics;
+#[cfg(feature = "groups")]
+pub use self::shutdown::groups_shutdown_signal;
 pub use self::shutdown::{shutdown_signal, step_down};
 pub use self::timing::check_cluster_timing;
 pub use self::tokens::read_tokens;

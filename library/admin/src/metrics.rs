@@ -46,10 +46,7 @@ const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
         let own = status.members.iter().find(|member| member.id == status.id);
         own.map_or(0, |own| own.priority).into()
     }),
-    ("is_repairing", "Whether a repair is running.", |status| {
-        let mut repair = status.repair.iter();
-        repair.any(|repair| repair.finished_at.is_none()).into()
-    }),
+    ("is_repairing", "Whether a repair is running.", |status| is_repairing(status).into()),
     (
         "last_repair_timestamp_seconds",
         "Unix time at which the last repair started, or 0.",
@@ -76,6 +73,10 @@ pub fn register_metrics<M: RawStateMachine>(
     Ok(builder.observer(move |event| events.observe(event)))
 }
 
+pub(crate) fn is_repairing(status: &Status) -> bool {
+    status.repair.as_ref().is_some_and(|repair| repair.finished_at.is_none())
+}
+
 pub(crate) fn options(name: &str, help: &str) -> Opts {
     Opts::new(name, help).namespace("little_raft")
 }
@@ -89,7 +90,7 @@ fn counters(options: Opts, label: &str, values: &[&str]) -> Result<IntCounterVec
     Ok(counters)
 }
 
-struct EventMetrics {
+pub(crate) struct EventMetrics {
     elections: IntCounterVec,
     snapshots: IntCounterVec,
     fsyncs: Histogram,
@@ -97,7 +98,7 @@ struct EventMetrics {
 }
 
 impl EventMetrics {
-    fn register(registry: &Registry) -> Result<Self> {
+    pub(crate) fn register(registry: &Registry) -> Result<Self> {
         let add_counters = |name, help, label, values| -> Result<_> {
             let counters = counters(options(name, help), label, values)?;
             registry.register(Box::new(counters.clone()))?;
@@ -128,7 +129,7 @@ impl EventMetrics {
         })
     }
 
-    fn observe(&self, event: &Event) {
+    pub(crate) fn observe(&self, event: &Event) {
         let (counters, label) = match event {
             Event::Synced(time) => return self.fsyncs.observe(time.as_secs_f64()),
             Event::RoundTrip(_, time) => return self.round_trips.observe(time.as_secs_f64()),

@@ -73,9 +73,38 @@ impl Report {
     }
 }
 
+/// The status of a host with groups.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct HostReport {
+    pub id: u64,
+    /// This host, followed by those with which it shares a group.
+    pub hosts: Vec<HostAddress>,
+    /// The number of groups, including those that are missing or not running.
+    pub groups: usize,
+    pub leaders: u64,
+    pub is_draining: bool,
+    /// The reason why the host is unhealthy, if it is.
+    pub problem: Option<String>,
+    /// The first few unhealthy groups, each with its problem.
+    pub unhealthy: Vec<(u64, String)>,
+    /// The first few groups with a digest mismatch, each with its [warning](Report::warning).
+    pub warnings: Vec<(u64, String)>,
+}
+
+/// Where to find a host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct HostAddress {
+    pub id: u64,
+    /// The peer address.
+    pub address: String,
+    pub admin_port: Option<u16>,
+}
+
 fn problem(status: &Status) -> Option<String> {
     let repair = status.repair.as_ref();
-    if let Some(reason) = NotReady::of_lifecycle(status) {
+    if let Some(reason) = &status.stopped {
+        Some(format!("stopped: {reason}"))
+    } else if let Some(reason) = NotReady::of_lifecycle(status) {
         Some(reason.to_string())
     } else if let Some(error) = &status.apply_error {
         Some(error.to_string())

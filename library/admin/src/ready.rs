@@ -33,10 +33,14 @@ impl NotReady {
         Some(Self(format!("joining: {}", status.joining.as_ref()?)))
     }
 
-    /// Returns the reason if the replica is shutting down, waiting or starting.
+    /// Returns the reason if the replica is shutting down, stopped, waiting or starting.
     pub(crate) fn of_lifecycle(status: &Status) -> Option<Self> {
         if is_shutting_down() {
             return Some(Self("the process is shutting down".into()));
+        }
+        if status.stopped.is_some() {
+            // The reason is omitted, because it may quote the application's data.
+            return Some(Self("the replica has stopped".into()));
         }
         let is_starting = status.cluster_id.is_none();
         Self::of_wait(status).or(is_starting.then(|| Self("the replica is starting".into())))

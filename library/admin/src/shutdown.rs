@@ -43,6 +43,46 @@ pub(crate) fn is_shutting_down() -> bool {
 pub fn shutdown_signal<M: RawStateMachine>(
     replica: Replica<M>,
 ) -> io::Result<impl Future<Output = ()> + Send> {
+    let signal = listen_for_signals()?;
+    Ok(async move {
+        tokio::select! {
+            () = signal => {}
+            _ = replica.status_when(|status| status.stopped.is_some()) => {}
+        }
+        step_down(&replica).await;
+    })
+}
+
+/// Like [`shutdown_signal`], for a host with groups. After a signal, it first
+/// [drains](littleraft_groups::Groups::drain) the host, for at most five seconds. A group that
+/// stops does not begin the shutdown. Requires the feature `groups`.
+///
+/// # Errors
+/// Returns an error if a signal handler cannot be installed.
+///
+/// # Panics
+/// Panics outside of a tokio runtime.
+#[cfg(feature = "groups")]
+pub fn groups_shutdown_signal<M: RawStateMachine>(
+    groups: littleraft_groups::Groups<M>,
+) -> io::Result<impl Future<Output = ()> + Send> {
+    /// A drain cannot succeed if all hosts shut down together.
+    const DRAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
+    let signal = listen_for_signals()?;
+    Ok(async move {
+        tokio::select! {
+            () = signal => {}
+            _ = groups.stopped() => return,
+        }
+        if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, groups.drain()).await, Ok(Ok(()))) {
+            tracing::warn!("cannot transfer the leadership of all groups");
+        }
+    })
+}
+
+/// Installs the handlers, and returns a future that records the first signal.
+fn listen_for_signals() -> io::Result<impl Future<Output = ()> + Send> {
     let (mut terminate, mut interrupt) = {
         #[cfg(unix)]
         {
@@ -58,11 +98,10 @@ pub fn shutdown_signal<M: RawStateMachine>(
     };
     Ok(async move {
         tokio::select! {
-            _ = terminate.recv() => IS_SIGNALED.store(true, Ordering::Relaxed),
-            _ = interrupt.recv() => IS_SIGNALED.store(true, Ordering::Relaxed),
-            _ = replica.status_when(|status| status.stopped.is_some()) => {}
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
         }
-        step_down(&replica).await;
+        IS_SIGNALED.store(true, Ordering::Relaxed);
     })
 }
 

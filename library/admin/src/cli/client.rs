@@ -10,6 +10,7 @@ use littleraft::config::Tls;
 use littleraft::membership::Member;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Error;
@@ -65,13 +66,17 @@ impl TlsArgs {
 }
 
 impl Target {
-    /// Requests the status of all endpoints, and chooses the healthiest replica for later requests.
-    /// A wrong address or credential is thus reported without retries.
+    pub(super) fn endpoint_count(&self) -> usize {
+        self.endpoints.len()
+    }
+
+    /// Requests the status of all endpoints, or that of a `group` on each of them. A wrong address
+    /// or credential is thus reported without retries.
     ///
     /// # Errors
-    /// Returns an error if the token cannot be read, if a scheme contradicts the flags, if no
-    /// endpoint returns its status, or if the endpoints belong to different clusters.
-    pub(super) async fn connect(&self) -> Result<Client, Error> {
+    /// Returns an error if the token cannot be read, if a scheme contradicts the flags, or if no
+    /// endpoint returns its status.
+    pub(super) async fn probe(&self, group: Option<u64>) -> Result<Probed, Error> {
         let token = match &self.admin_token_file {
             Some(path) => read_tokens(path)?.into_iter().next(),
             None => None,
@@ -80,7 +85,7 @@ impl Target {
         let addresses = self.endpoints.iter().map(|url| strip_scheme(url, tls.is_some()));
         let addresses: Vec<&str> = addresses.collect::<io::Result<_>>()?;
         let http = Http { tls, token };
-        let probes = addresses.iter().map(|address| Endpoint::probe(&http, address));
+        let probes = addresses.iter().map(|address| Endpoint::probe(&http, address, group));
         let mut endpoints = Vec::new();
         let mut errors = Vec::new();
         for probed in join_all(probes).await {
@@ -89,17 +94,46 @@ impl Target {
                 Err(error) => errors.push(error),
             }
         }
+        match (&endpoints[..], &errors[..]) {
+            ([], []) => Err(Error::NoEndpoints),
+            ([], _) => Err(Error::Unreachable(errors)),
+            _ => Ok(Probed { http, group, endpoints }),
+        }
+    }
+}
+
+/// The endpoints that have responded, each of which belongs to a replica or to a host with groups.
+pub(super) struct Probed {
+    pub http: Http,
+    group: Option<u64>,
+    /// Never empty.
+    pub endpoints: Vec<Endpoint<Value>>,
+}
+
+impl Probed {
+    /// Returns whether any endpoint has responded as a host with groups.
+    pub(super) fn has_hosts(&self) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.report.get("hosts").is_some())
+    }
+
+    /// Chooses the healthiest replica for later requests.
+    ///
+    /// # Errors
+    /// Returns an error if the endpoints belong to hosts with groups, or to different clusters.
+    pub(super) fn into_client(self) -> Result<Client, Error> {
+        if self.has_hosts() {
+            return Err(Error::NoGroup);
+        }
+        let endpoints = self.endpoints.into_iter().map(Endpoint::decode);
+        let endpoints = endpoints.collect::<Result<Vec<Endpoint>, _>>();
+        let mut endpoints = endpoints.map_err(|error| Error::Unreachable(vec![error]))?;
         // Prefer a replica that has a leader, then one that is not a witness, then a healthy one.
         endpoints.sort_by_key(|Endpoint { report, .. }| {
             let has_problem = report.problem.is_some();
             (report.leader.is_none(), report.is_witness, has_problem)
         });
         check_one_cluster(&endpoints)?;
-        match (&endpoints[..], &errors[..]) {
-            ([], []) => Err(Error::NoEndpoints),
-            ([], _) => Err(Error::Unreachable(errors)),
-            _ => Ok(Client { http, endpoints }),
-        }
+        Ok(Client { http: self.http, group: self.group, endpoints })
     }
 }
 
@@ -135,26 +169,37 @@ fn check_one_cluster(endpoints: &[Endpoint]) -> Result<(), Error> {
 
 /// An endpoint that has responded, and its status at that time.
 #[derive(Clone, Debug)]
-struct Endpoint {
-    address: String,
-    report: Report,
+pub(super) struct Endpoint<R = Report> {
+    /// Includes the path of the group, if there is one.
+    pub address: String,
+    pub report: R,
 }
 
-impl Endpoint {
-    async fn probe(http: &Http, address: &str) -> Result<Self, String> {
-        let request = async { parse(http.open(address, "/status", None).await?).await };
+impl<R: DeserializeOwned> Endpoint<R> {
+    pub(super) async fn probe(
+        http: &Http,
+        address: &str,
+        group: Option<u64>,
+    ) -> Result<Self, String> {
+        let path = group.map(|group| format!("{}/groups/{group}", address.trim_end_matches('/')));
+        let full_address = path.unwrap_or_else(|| address.into());
+        let request = async { parse(http.open(&full_address, "/status", None).await?).await };
         let report = timeout(STATUS_TIMEOUT, request).await.map_err(lost);
         let report = report.and_then(|report| report);
-        Ok(Self {
-            address: address.into(),
-            report: report.map_err(|error| format!("{address}: {error}"))?,
-        })
+        let report = report.map_err(|error| format!("{address}: {error}"))?;
+        Ok(Self { address: full_address, report })
+    }
+
+    pub(super) fn decode(Endpoint { address, report }: Endpoint<Value>) -> Result<Self, String> {
+        let report = serde_json::from_value(report);
+        Ok(Self { report: report.map_err(|error| format!("{address}: {error}"))?, address })
     }
 }
 
 /// A client for the admin endpoints of a cluster.
 pub(super) struct Client {
     http: Http,
+    pub group: Option<u64>,
     /// Never empty. The first one receives the requests.
     endpoints: Vec<Endpoint>,
 }
@@ -201,14 +246,14 @@ impl Client {
                 let address = announced_address(member).ok_or(
                     "unreachable: no admin port is known; start it, or add it to --endpoints",
                 )?;
-                let probed = Endpoint::probe(&self.http, &address).await;
+                let probed = Endpoint::probe(&self.http, &address, self.group).await;
                 probed.map_err(|error| format!("unreachable: {error}"))?
             }
         };
         if !is_member(&endpoint) {
             return Err("a different replica is at this address".into());
         }
-        Ok(Self { http: self.http.clone(), endpoints: vec![endpoint] })
+        Ok(Self { http: self.http.clone(), group: self.group, endpoints: vec![endpoint] })
     }
 
     /// Sends a request until it has an effect or the deadline passes, and returns the response.
@@ -231,7 +276,7 @@ impl Client {
     }
 }
 
-async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, RequestError> {
+pub(super) async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, RequestError> {
     let bytes = timeout(RESPONSE_TIMEOUT, read(body)).await.map_err(lost)?;
     serde_json::from_slice(&bytes?).map_err(lost)
 }

@@ -91,13 +91,13 @@ impl MemberCommand {
         let rows: Vec<Value> = members.iter().map(describe).collect();
         let text = match self {
             Self::List => table(&["id", "address", "role", "priority"], &rows),
-            Self::Add { new, .. } => new.next_step(&members, None),
+            Self::Add { new, .. } => new.next_step(client, &members, None),
             Self::Promote { id } => format!("replica {id} is a voter"),
             Self::Demote { id } => format!("replica {id} is a learner"),
             Self::Remove { id } => format!("removed replica {id}"),
             Self::Replace { old, new } => format!(
                 "{}\nReplica {old} is removed once the new one has caught up.",
-                new.next_step(&members, Some(ReplicaId(*old)))
+                new.next_step(client, &members, Some(ReplicaId(*old)))
             ),
             Self::Update(MemberArg { member }) => {
                 let (id, address) = member;
@@ -135,8 +135,16 @@ impl MemberCommand {
 }
 
 impl MemberArg {
-    fn next_step(&self, members: &[Member], replaced: Option<ReplicaId>) -> String {
+    fn next_step(
+        &self,
+        client: &Client,
+        members: &[Member],
+        replaced: Option<ReplicaId>,
+    ) -> String {
         let (id, address) = &self.member;
+        if let Some(group) = client.group {
+            return format!("added replica {id}; it catches up once its host opens group {group}");
+        }
         let mut voters: Vec<&Member> =
             members.iter().filter(|member| member.role == Some(Role::Voter)).collect();
         if voters.len() > 1 {

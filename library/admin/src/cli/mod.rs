@@ -24,6 +24,7 @@
 
 mod backup;
 mod client;
+mod hosts;
 mod member;
 mod output;
 mod platform;
@@ -43,6 +44,7 @@ use littleraft_tools::RecoverError;
 use serde_json::json;
 
 use self::client::{Client, Target};
+pub use self::hosts::DrainArgs;
 pub use self::member::{MemberArg, MemberCommand};
 use self::output::Output;
 use self::recover::RecoverArgs;
@@ -62,6 +64,8 @@ pub enum Command {
     /// The subcommands for a running cluster.
     #[command(flatten)]
     Cluster(ClusterCommand),
+    /// Move all leaders off a host with groups, until it restarts
+    Drain(DrainArgs),
     /// Create the data directory of a new cluster's member from a backup
     Restore(RestoreArgs),
     /// Recover a cluster that has lost its quorum, from one stopped replica
@@ -74,7 +78,7 @@ pub enum Command {
 #[non_exhaustive]
 pub enum ClusterCommand {
     /// Print the status of each replica. Fails unless all replicas are healthy. A digest mismatch
-    /// is only a warning
+    /// is only a warning. Without --group, hosts with groups print one row each
     Status(ClusterArgs),
     /// List or change the members of the cluster
     Member {
@@ -115,6 +119,9 @@ pub enum ClusterCommand {
 /// The flags of every [`ClusterCommand`].
 #[derive(clap::Args, Clone, Debug)]
 pub struct ClusterArgs {
+    /// ID of the group, if the endpoints belong to hosts with groups
+    #[arg(long, global = true, value_name = "ID")]
+    group: Option<u64>,
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -139,6 +146,12 @@ pub enum Error {
         "{0} and {1} belong to different clusters; nothing was changed; check each with `status`"
     )]
     SeveralClusters(String, String),
+    /// The command needs a group, because the endpoints belong to hosts with groups.
+    #[error("the host runs many groups; select one with --group")]
+    NoGroup,
+    /// `drain` was given several endpoints, or that of a single replica.
+    #[error("`drain` needs exactly one endpoint, that of a host with groups; set --endpoints")]
+    NotOneHost,
     /// A request has failed.
     #[error(transparent)]
     Request(#[from] RequestError),
@@ -154,6 +167,14 @@ pub enum Error {
         /// The number of healthy members.
         healthy: usize,
         /// The number of members.
+        total: usize,
+    },
+    /// `status` has found unhealthy hosts.
+    #[error("only {healthy} of {total} hosts are healthy")]
+    UnhealthyHosts {
+        /// The number of healthy hosts.
+        healthy: usize,
+        /// The number of hosts.
         total: usize,
     },
     /// A backup is unreadable, truncated or corrupt.
@@ -182,6 +203,7 @@ impl Command {
     pub async fn run(&self) -> Result<(), Error> {
         match self {
             Self::Cluster(command) => command.run().await,
+            Self::Drain(args) => args.run().await,
             Self::Restore(args) => args.run(),
             Self::Recover(args) => args.run(),
         }
@@ -198,7 +220,7 @@ impl Command {
         open: impl FnOnce(&Path) -> io::Result<M>,
     ) -> Result<(), Error> {
         match self {
-            Self::Cluster(_) => self.run().await,
+            Self::Cluster(_) | Self::Drain(_) => self.run().await,
             Self::Restore(args) => args.run_durable(open),
             Self::Recover(args) => args.run_durable(open),
         }
@@ -207,8 +229,12 @@ impl Command {
 
 impl ClusterCommand {
     async fn run(&self) -> Result<(), Error> {
-        let client = &self.args().target.connect().await?;
-        let output = self.args().output;
+        let ClusterArgs { group, output, ref target } = *self.args();
+        let probed = target.probe(group).await?;
+        if probed.has_hosts() && matches!(self, Self::Status(_)) {
+            return hosts::print_status(probed, output).await;
+        }
+        let client = &probed.into_client()?;
         match self {
             Self::Status(_) => status::print(client, output).await,
             Self::Member { command, .. } => command.run(client, output).await,

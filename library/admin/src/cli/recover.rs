@@ -25,7 +25,7 @@ pub(super) const NEXT_STEPS: &str = "\
 /// The arguments of `recover`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct RecoverArgs {
-    /// Data directory of a stopped member
+    /// Data directory of a stopped member. That of a group is DIR/groups/ID/data
     #[arg(long)]
     data_dir: PathBuf,
     /// Directory of its durable state machine, if it has one [default: DATA_DIR/state]

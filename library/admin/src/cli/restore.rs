@@ -24,7 +24,8 @@ use super::{Error, STATE_DIR};
 pub struct RestoreArgs {
     /// File that `backup` has written
     backup: PathBuf,
-    /// Data directory to create. It must be empty if it exists
+    /// Data directory to create. It must be empty if it exists. That of a group is
+    /// DIR/groups/ID/data
     #[arg(long)]
     data_dir: PathBuf,
     /// ID of this replica in the new cluster

@@ -10,7 +10,7 @@ use super::member::describe;
 use super::output::{Output, table};
 use crate::protocol::describe_move;
 
-const HEALTHY: &str = "ok";
+pub(super) const HEALTHY: &str = "ok";
 
 pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> {
     let report = client.report();

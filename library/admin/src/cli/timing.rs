@@ -21,7 +21,7 @@ pub enum TimingCommand {
         /// Heartbeat interval, such as 50ms
         #[arg(long, value_parser = parse_duration, required_unless_present = "election")]
         heartbeat: Option<Duration>,
-        /// Election timeout, such as 400ms (at least five heartbeat intervals)
+        /// Election timeout, such as 400ms (at least five heartbeat intervals, or three in a group)
         #[arg(long, value_parser = parse_duration)]
         election: Option<Duration>,
     },

@@ -3,35 +3,32 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
-use littleraft::Replica;
+use axum::{Extension, Json, Router};
 use littleraft::config::Timing;
 use littleraft::error::{ChangeError, MembersError, ReadError, TransferError, Unavailable};
 use littleraft::membership::{Member, MemberChange, ReplicaId};
 use littleraft::raw::RawStateMachine;
-use littleraft::request::WeakReplica;
 use tokio::time::timeout;
 
+use super::target::{Selected, Target};
 use crate::protocol::{CHANGE_TIMEOUT, Change, Report};
 use crate::ready::{is_read_replica, read_barrier};
-use crate::timing::check_cluster_timing;
+use crate::timing::{check_cluster_timing, check_group_timing};
 
 /// The timeout of the read in `/status`. It is well below the command-line tool's own timeout.
 const STATUS_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-type ApiResult<T> = Result<Json<T>, ApiError>;
+pub(super) type ApiResult<T> = Result<Json<T>, ApiError>;
 
-pub(super) fn routes<M: RawStateMachine>(replica: WeakReplica<M>) -> Router {
+pub(super) fn routes<M: RawStateMachine>() -> Router {
     Router::new()
-        .route("/status", get(status))
-        .route("/members", get(current_status).post(change_members))
-        .route("/leader", post(move_leader))
-        .route("/timing", post(set_timing))
-        .with_state(replica)
+        .route("/status", get(status::<M>))
+        .route("/members", get(current_status::<M>).post(change_members::<M>))
+        .route("/leader", post(move_leader::<M>))
+        .route("/timing", post(set_timing::<M>))
 }
 
 /// The response to a failed administrative request.
@@ -82,50 +79,47 @@ impl From<ReadError> for ApiError {
     }
 }
 
-pub(super) fn upgrade<M: RawStateMachine>(
-    replica: &WeakReplica<M>,
-) -> Result<Replica<M>, ApiError> {
-    let replica = replica.upgrade();
-    replica.ok_or_else(|| ApiError::unavailable("the replica is not running"))
+async fn status<M: RawStateMachine>(Extension(target): Selected<M>) -> ApiResult<Report> {
+    Ok(Json(check_health(&target).await?))
 }
 
 /// A replica counts as healthy only if it can serve a read, so that scripts can wait for it.
-async fn status<M: RawStateMachine>(State(replica): State<WeakReplica<M>>) -> ApiResult<Report> {
-    let mut report = Report::new(&upgrade(&replica)?.status());
+pub(super) async fn check_health<M: RawStateMachine>(
+    target: &Target<M>,
+) -> Result<Report, ApiError> {
+    let mut report = target.report()?;
     if report.problem.is_none() {
-        let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&upgrade(&replica)?));
+        let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&target.replica()?));
         if matches!(barrier.await, Ok(Ok(()))) {
             // The replica may have received a newer membership while it was catching up.
-            report = Report::new(&upgrade(&replica)?.status());
+            report = target.report()?;
         } else {
             report.problem = Some("cannot serve a read: lagging, or without a quorum".into());
         }
     }
-    Ok(Json(report))
+    Ok(report)
 }
 
 /// Returns the status once it includes all committed membership changes. A witness may lag.
-async fn current_status<M: RawStateMachine>(
-    State(replica): State<WeakReplica<M>>,
-) -> ApiResult<Report> {
-    let barrier = read_barrier(&upgrade(&replica)?);
+async fn current_status<M: RawStateMachine>(Extension(target): Selected<M>) -> ApiResult<Report> {
+    let barrier = read_barrier(&target.replica()?);
     barrier.await?;
-    Ok(Json(Report::new(&upgrade(&replica)?.status())))
+    Ok(Json(target.report()?))
 }
 
 async fn change_members<M: RawStateMachine>(
-    State(replica): State<WeakReplica<M>>,
+    Extension(target): Selected<M>,
     Json(change): Json<Change>,
 ) -> ApiResult<Vec<Member>> {
     if let Change::Replace { old, .. } = change
-        && is_read_replica(&upgrade(&replica)?.status(), ReplicaId(old))
+        && is_read_replica(&target.replica()?.status(), ReplicaId(old))
     {
         return Err(ApiError::failed(format!(
             "replica {old} is a read replica, and its replacement would be a voter; use \
              `member add --learner` and `member remove`"
         )));
     }
-    let changed = upgrade(&replica)?.change_members(member_change(change));
+    let changed = target.replica()?.change_members(member_change(change));
     Ok(Json(changed.await?.members))
 }
 
@@ -147,10 +141,10 @@ fn member_change(change: Change) -> MemberChange {
 }
 
 async fn move_leader<M: RawStateMachine>(
-    State(replica): State<WeakReplica<M>>,
+    Extension(target): Selected<M>,
     Json(to): Json<ReplicaId>,
 ) -> ApiResult<ReplicaId> {
-    let transfer = upgrade(&replica)?.transfer_leadership(Some(to));
+    let transfer = target.replica()?.transfer_leadership(Some(to));
     match transfer.await {
         Ok(leader) => Ok(Json(leader)),
         Err(error @ TransferError::Unavailable(_)) => Err(ApiError::unavailable(error)),
@@ -160,11 +154,12 @@ async fn move_leader<M: RawStateMachine>(
 }
 
 async fn set_timing<M: RawStateMachine>(
-    State(replica): State<WeakReplica<M>>,
+    Extension(target): Selected<M>,
     Json(timing): Json<Timing>,
 ) -> ApiResult<Timing> {
-    check_cluster_timing(timing).map_err(ApiError::failed)?;
-    let changed = upgrade(&replica)?.set_timing(timing);
+    let check = if target.is_group { check_group_timing } else { check_cluster_timing };
+    check(timing).map_err(ApiError::failed)?;
+    let changed = target.replica()?.set_timing(timing);
     changed.await?;
     Ok(Json(timing))
 }

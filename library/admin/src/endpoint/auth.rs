@@ -20,16 +20,22 @@ struct Guard {
     accepts_password: bool,
 }
 
-/// Merges the routes, and requires one of the `tokens` if there are any.
-pub(super) fn protect(api: Router, dashboard: Router, tokens: &[String]) -> Router {
-    if tokens.is_empty() {
-        return api.merge(dashboard);
+/// Requires one of the `tokens` as a bearer token, if there are any.
+pub(super) fn protect(api: Router, tokens: &[String]) -> Router {
+    add_guard(api, Guard { hashes: tokens.iter().map(hash).collect(), accepts_password: false })
+}
+
+/// Like [`protect`], but also accepts a token as a password.
+pub(super) fn protect_dashboard(routes: Router, tokens: &[String]) -> Router {
+    add_guard(routes, Guard { hashes: tokens.iter().map(hash).collect(), accepts_password: true })
+}
+
+fn add_guard(routes: Router, guard: Guard) -> Router {
+    if guard.hashes.is_empty() {
+        return routes;
     }
-    let guard =
-        |accepts_password| Guard { hashes: tokens.iter().map(hash).collect(), accepts_password };
     // A plain layer would also apply to the fallback of a router into which this one is merged.
-    let api = api.route_layer(from_fn_with_state(guard(false), check_token));
-    api.merge(dashboard.route_layer(from_fn_with_state(guard(true), check_token)))
+    routes.route_layer(from_fn_with_state(guard, check_token))
 }
 
 fn hash(token: impl AsRef<[u8]>) -> [u8; 32] {

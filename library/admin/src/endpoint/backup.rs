@@ -3,36 +3,37 @@
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::routing::get;
+use axum::{Extension, Router};
 use futures_util::{StreamExt, stream};
 use littleraft::raw::{RawStateMachine, Snapshot};
-use littleraft::request::WeakReplica;
 use littleraft_tools::backup::take_backup;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 
-use super::api::{ApiError, upgrade};
+use super::api::ApiError;
+use super::target::Selected;
 use crate::protocol::STALL_TIMEOUT;
 
 const CHUNK_BYTES: usize = 64 << 10;
 const QUEUED_CHUNKS_MAX: usize = 8;
 
-pub(super) fn routes<M: RawStateMachine>(replica: WeakReplica<M>) -> Router {
-    // A backup may hold a copy of the whole state, so only one runs at a time.
-    let state = (replica, Arc::new(Semaphore::new(1)));
-    Router::new().route("/backup", get(backup).with_state(state))
+pub(super) fn routes<M: RawStateMachine>() -> Router {
+    // A backup may hold a copy of the whole state, so only one runs at a time, even among groups.
+    let permits = Arc::new(Semaphore::new(1));
+    Router::new().route("/backup", get(backup::<M>).with_state(permits))
 }
 
 async fn backup<M: RawStateMachine>(
-    State((replica, permits)): State<(WeakReplica<M>, Arc<Semaphore>)>,
+    State(permits): State<Arc<Semaphore>>,
+    Extension(target): Selected<M>,
 ) -> Result<Body, ApiError> {
     let permit = permits.try_acquire_owned();
     let permit = permit.map_err(|_| ApiError::unavailable("another backup is in progress"))?;
-    let mut backup = take_backup(&upgrade(&replica)?).await?;
+    let mut backup = take_backup(&target.replica()?).await?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let writing = spawn_blocking(move || {
         let _permit = permit;

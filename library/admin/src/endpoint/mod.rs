@@ -4,16 +4,19 @@ mod api;
 mod auth;
 mod backup;
 mod dashboard;
+#[cfg(feature = "groups")]
+mod groups;
 mod probes;
 mod server;
+mod target;
 
 use std::net::{TcpListener, ToSocketAddrs};
 use std::{fmt, io};
 
-use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
+use axum::{Extension, Router};
 use littleraft::Builder;
 use littleraft::config::Tls;
 use littleraft::raw::RawStateMachine;
@@ -24,6 +27,7 @@ use tokio::time::timeout;
 
 use self::api::ApiError;
 use self::server::{Server, prioritize};
+use self::target::Target;
 use crate::announce::announce_port;
 use crate::expiry::register_certificate_metric;
 use crate::http::Http;
@@ -78,7 +82,7 @@ pub enum ServeError {
     Io(#[from] io::Error),
 }
 
-/// Changes when the replica stops, and is closed if it never starts.
+/// Changes when the replica or the host stops, and is closed if it never starts.
 type Stopped = watch::Receiver<()>;
 
 /// The routes that need no credentials, and those that do.
@@ -164,19 +168,13 @@ impl Admin {
         builder: Builder<M>,
         listener: TcpListener,
     ) -> Result<Builder<M>, ServeError> {
-        self.check_credentials()?;
-        if let Some(tls) = &self.tls {
-            tls.check()?;
-            register_certificate_metric("admin", tls, &self.registry)?;
-        }
-        let needs_certificate = self.tokens.is_none() && !self.allows_unauthenticated;
-        let tls = self.tls.clone();
-        let (builder, routes) = self.into_routes(builder)?;
+        self.prepare_own_port()?;
+        let (builder, routes) = self.routes(builder)?;
         let replica = builder.weak_replica();
         let port = listener.local_addr()?.port();
         let announce = announce_port(move || replica.upgrade(), port);
         let mut stopped = routes.stopped.clone();
-        Server::new(routes, tls, needs_certificate).spawn(listener, async move {
+        self.into_server(routes).spawn(listener, async move {
             tokio::spawn(announce);
             drop(stopped.changed().await);
         })?;
@@ -212,7 +210,7 @@ impl Admin {
             return Err(ServeError::TlsInRouter);
         }
         self.check_credentials()?;
-        let (builder, routes) = self.into_routes(builder)?;
+        let (builder, routes) = self.routes(builder)?;
         Ok((builder, routes.public.merge(routes.protected)))
     }
 
@@ -224,8 +222,30 @@ impl Admin {
         }
     }
 
-    fn into_routes<M: RawStateMachine>(
-        self,
+    /// Checks the credentials and the certificates, and registers the expiry of the latter.
+    fn prepare_own_port(&self) -> Result<(), ServeError> {
+        self.check_credentials()?;
+        if let Some(tls) = &self.tls {
+            tls.check()?;
+            register_certificate_metric("admin", tls, &self.registry)?;
+        }
+        Ok(())
+    }
+
+    fn into_server(self, routes: Routes) -> Server {
+        let needs_certificate = self.tokens.is_none() && !self.allows_unauthenticated;
+        Server::new(routes, self.tls, needs_certificate)
+    }
+
+    /// Adds the limits and the authentication of the command-line tool's API.
+    fn protect(&self, api: Router) -> Router {
+        let api = api.route_layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        let api = prioritize(api.route_layer(from_fn(limit_time)));
+        auth::protect(api, self.tokens.as_deref().unwrap_or_default())
+    }
+
+    fn routes<M: RawStateMachine>(
+        &self,
         builder: Builder<M>,
     ) -> Result<(Builder<M>, Routes), ServeError> {
         let (sender, stopped) = watch::channel(());
@@ -234,17 +254,16 @@ impl Admin {
                 sender.send_replace(());
             }
         });
-        let replica = builder.weak_replica();
-        let tokens = self.tokens.unwrap_or_default();
-        let http = Http { tls: self.tls, token: tokens.first().cloned() };
+        let target = Extension(Target::single(builder.weak_replica()));
+        let tokens = self.tokens.as_deref().unwrap_or_default();
+        let http = Http { tls: self.tls.clone(), token: tokens.first().cloned() };
         let (builder, dashboard) = dashboard::attach(builder, http);
-        let api = api::routes(replica.clone())
-            .merge(backup::routes(replica.clone()))
-            .route_layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-            .route_layer(from_fn(limit_time));
+        let dashboard = auth::protect_dashboard(prioritize(dashboard), tokens);
+        let api = api::routes::<M>().merge(backup::routes::<M>()).route_layer(target.clone());
+        let ready = probes::replica_routes::<M>().route_layer(target);
         let routes = Routes {
-            public: probes::routes(replica, self.registry, stopped.clone()),
-            protected: auth::protect(prioritize(api), prioritize(dashboard), &tokens),
+            public: probes::process_routes(self.registry.clone(), stopped.clone()).merge(ready),
+            protected: self.protect(api).merge(dashboard),
             stopped,
         };
         Ok((builder, routes))

@@ -1,26 +1,27 @@
 //! The routes for probes and scrapes, which need no credentials.
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use axum::{Extension, Router};
 use littleraft::raw::RawStateMachine;
-use littleraft::request::WeakReplica;
 use prometheus::{Registry, TEXT_FORMAT, TextEncoder};
 
 use super::Stopped;
-use super::api::{ApiError, upgrade};
+use super::api::ApiError;
+use super::target::Selected;
 use crate::ready::probe_readiness;
 
-pub(super) fn routes<M: RawStateMachine>(
-    replica: WeakReplica<M>,
-    registry: Registry,
-    stopped: Stopped,
-) -> Router {
+/// Returns the routes that exist once for each replica.
+pub(super) fn replica_routes<M: RawStateMachine>() -> Router {
+    Router::new().route("/ready", get(ready::<M>))
+}
+
+/// Returns the routes that exist once, even on a host with groups.
+pub(super) fn process_routes(registry: Registry, stopped: Stopped) -> Router {
     Router::new()
         .route("/health", get(health).with_state(stopped))
-        .route("/ready", get(ready).with_state(replica))
         .route("/metrics", get(metrics).with_state(registry))
 }
 
@@ -35,9 +36,9 @@ async fn health(State(stopped): State<Stopped>) -> Result<&'static str, ApiError
 }
 
 async fn ready<M: RawStateMachine>(
-    State(replica): State<WeakReplica<M>>,
+    Extension(target): Selected<M>,
 ) -> Result<&'static str, ApiError> {
-    let replica = upgrade(&replica)?;
+    let replica = target.replica()?;
     probe_readiness(&replica)
         .await
         .map_err(|reason| ApiError::unavailable(format!("{reason}\n")))?;

@@ -5,6 +5,7 @@ mod auth;
 mod backup;
 mod commands;
 mod fixture;
+mod groups;
 mod limits;
 mod metrics;
 mod probes;

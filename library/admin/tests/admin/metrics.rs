@@ -12,7 +12,11 @@ use crate::fixture::machines::Counter;
 use crate::fixture::{Hosts, Node, admin, assert_contains, serve, wait};
 
 pub fn value(node: &Node<Counter>, series: &str) -> f64 {
-    let text = Client::anonymous(&node.endpoint).get("/metrics").text();
+    value_at(&node.endpoint, series)
+}
+
+pub fn value_at(endpoint: &str, series: &str) -> f64 {
+    let text = Client::anonymous(endpoint).get("/metrics").text();
     let prefix = format!("little_raft_{series} ");
     let value = text.lines().find_map(|line| line.strip_prefix(&prefix));
     value.expect(series).parse().unwrap()

@@ -1,0 +1,108 @@
+//! The metrics of a host. No series has a group as its label, so their number is constant.
+
+use std::sync::{Arc, Weak};
+
+use littleraft::raw::RawStateMachine;
+use littleraft::status::{State, Status};
+use littleraft_groups::HostStatus;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{IntGauge, Registry, Result};
+
+use super::host::{GroupState, Host};
+use crate::metrics::{EventMetrics, is_repairing, options};
+
+/// The name, the description and the value of each gauge.
+const GAUGES: &[(&str, &str, fn(&Sample) -> usize)] = &[
+    ("groups_open", "Groups that are running.", |sample| sample.count(|_| true)),
+    ("groups_led", "Groups that this host leads.", |sample| {
+        sample.count(|status| status.state == State::Leader)
+    }),
+    ("groups_without_leader", "Running groups that have no leader.", |sample| {
+        sample.count(|status| status.leader.is_none())
+    }),
+    ("groups_stopped", "Groups that have stopped, or have failed to start.", |sample| {
+        sample.groups.iter().filter(|group| matches!(group, GroupState::Stopped)).count()
+    }),
+    ("groups_missing", "Groups that list this host, but have no directory on it.", |sample| {
+        sample.missing
+    }),
+    ("groups_repairing", "Groups in which a repair is running.", |sample| {
+        sample.count(is_repairing)
+    }),
+    ("groups_apply_paused", "Groups in which applying fails.", |sample| {
+        sample.count(|status| status.apply_error.is_some())
+    }),
+    ("groups_snapshot_failing", "Groups in which snapshots fail.", |sample| {
+        sample.count(|status| status.snapshot_error.is_some())
+    }),
+    ("groups_with_digest_mismatch", "Groups that have diverged since their start.", |sample| {
+        sample.count(|status| status.digest_mismatch.is_some())
+    }),
+    ("hosts_down", "Hosts that share a group with this one, and don't respond.", |sample| {
+        sample.hosts.iter().filter(|host| !host.is_up).count()
+    }),
+    ("is_draining", "Whether this host is giving up its leaders.", |sample| {
+        sample.hosts.first().is_some_and(|own| own.is_draining).into()
+    }),
+    ("proposals_pending", "Proposals in progress.", |sample| sample.pending),
+];
+
+/// Adds the metrics of `host` to `registry`.
+pub(super) fn register<M: RawStateMachine>(host: &Arc<Host<M>>, registry: &Registry) -> Result<()> {
+    let gauges = GAUGES.iter().map(|(name, help, _)| IntGauge::with_opts(options(name, help)));
+    let gauges = gauges.collect::<Result<_>>()?;
+    registry.register(Box::new(HostMetrics { host: Arc::downgrade(host), gauges }))?;
+    // Counting events, unlike summing over the groups, never decreases when a group is removed.
+    let events = EventMetrics::register(registry)?;
+    host.groups.observe(move |_, event| events.observe(event));
+    Ok(())
+}
+
+/// The state of a host at scrape time.
+#[derive(Default)]
+struct Sample {
+    groups: Vec<GroupState>,
+    hosts: Vec<HostStatus>,
+    missing: usize,
+    pending: usize,
+}
+
+impl Sample {
+    fn take<M: RawStateMachine>(host: &Host<M>) -> Self {
+        let listing = host.listing();
+        let replicas = listing.all.iter().filter_map(|group| host.groups.get(*group).ok());
+        Self {
+            groups: listing.all.iter().map(|group| host.state(*group)).collect(),
+            hosts: host.groups.hosts(),
+            missing: listing.missing.len(),
+            pending: replicas.map(|replica| replica.proposal_counts().pending as usize).sum(),
+        }
+    }
+
+    /// Counts the running groups that satisfy `condition`.
+    fn count(&self, condition: fn(&Status) -> bool) -> usize {
+        self.groups.iter().filter(|group| group.is_running_and(condition)).count()
+    }
+}
+
+struct HostMetrics<M: RawStateMachine> {
+    /// The application's registry may outlive the host.
+    host: Weak<Host<M>>,
+    /// In the order of [`GAUGES`].
+    gauges: Vec<IntGauge>,
+}
+
+impl<M: RawStateMachine> Collector for HostMetrics<M> {
+    fn desc(&self) -> Vec<&Desc> {
+        self.gauges.iter().flat_map(Collector::desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let sample = self.host.upgrade().map(|host| Sample::take(&host)).unwrap_or_default();
+        for (gauge, (.., value)) in self.gauges.iter().zip(GAUGES) {
+            gauge.set(value(&sample) as i64);
+        }
+        self.gauges.iter().flat_map(Collector::collect).collect()
+    }
+}
