@@ -25,6 +25,7 @@ guides! {
     membership "membership.md" "How to change the [`membership`](crate::membership) of a cluster."
     recovery "recovery.md" "How to replace a disk, restore a backup and recover from quorum loss."
     on_disk "on-disk.md" "How to implement the traits in [`raw`](crate::raw) for a database."
+    sharding "sharding.md" "How to run many groups in one process with `littleraft-groups`."
     transport "transport.md" "How to implement [`Cluster`](crate::transport::Cluster)."
     from_little_raft "from-little-raft.md" "For users of the original `little_raft` crate."
     from_openraft "from-openraft.md" "For users of openraft."
