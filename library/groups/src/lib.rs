@@ -51,7 +51,8 @@
 //! | `runtime` | The shared threads and timers. |
 //! | `directory` | The files of a host. |
 //! | `limits` | What one group may use, and what all of them may use together. |
-//! | `options`, `error` | The settings and the errors. |
+//! | `options` | The settings. |
+//! | `error` | The errors. |
 
 #![warn(missing_debug_implementations)]
 
