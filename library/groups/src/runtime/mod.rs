@@ -24,7 +24,7 @@ use tracing::{Instrument, Span};
 use self::pool::Pool;
 use self::timers::Timers;
 
-const DISK_THREADS: usize = 16;
+const DISK_THREADS: usize = 32;
 /// The time without progress after which each pool adds a thread.
 const APPLY_PATIENCE: Duration = Duration::from_millis(10);
 const DISK_PATIENCE: Duration = Duration::from_millis(100);
