@@ -11,7 +11,8 @@ use littleraft::{Context, Replica, StateMachine};
 use littleraft_groups::{Error, Groups, Options};
 use serde::{Deserialize, Serialize};
 
-/// The number of shards, each of which is a group. Changing it would move the keys.
+/// The number of shards, each of which is a group. Changing it would move the keys. Tests use few
+/// shards, so that they are fast.
 pub const SHARDS: u64 = if cfg!(test) { 4 } else { 256 };
 
 #[derive(Default, Serialize, Deserialize)]

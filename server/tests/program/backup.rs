@@ -106,7 +106,8 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     let dir = servers[0].flag("--data-dir");
     let (code, _, error) = restore(&file, &servers[0]);
     assert_eq!(code, Some(1));
-    let exists = format!("{dir} already exists and is not empty; specify a new data directory\n");
+    let exists =
+        format!("{dir} already exists and is not empty; move it aside, or specify a new one\n");
     assert_eq!(error, format!("little-raft: {exists}"));
     servers[0].kill();
     remove_data(&servers[0]);

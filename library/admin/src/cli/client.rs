@@ -97,7 +97,7 @@ impl Target {
         match (&endpoints[..], &errors[..]) {
             ([], []) => Err(Error::NoEndpoints),
             ([], _) => Err(Error::Unreachable(errors)),
-            _ => Ok(Probed { http, group, endpoints }),
+            _ => Ok(Probed { http, group, endpoints, errors }),
         }
     }
 }
@@ -108,6 +108,8 @@ pub(super) struct Probed {
     group: Option<u64>,
     /// Never empty.
     pub endpoints: Vec<Endpoint<Value>>,
+    /// Why each other endpoint has not responded.
+    pub errors: Vec<String>,
 }
 
 impl Probed {

@@ -51,6 +51,7 @@ impl DrainArgs {
 
 /// Prints one row for each host, followed by the groups that have a problem or a warning.
 pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), Error> {
+    let errors = probed.errors.clone();
     let reports = collect_reports(probed).await?;
     let hosts: Vec<Value> =
         reports.iter().map(|(id, (address, report))| host_row(*id, address, report)).collect();
@@ -66,7 +67,8 @@ pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), E
     if healthy < total {
         return Err(Error::UnhealthyHosts { healthy, total });
     }
-    Ok(())
+    // A wiped host is healthy and lists no other host, until one of them reaches it.
+    if errors.is_empty() { Ok(()) } else { Err(Error::Unreachable(errors)) }
 }
 
 /// Follows the hosts that each report lists, because a host lists only those that share its groups.

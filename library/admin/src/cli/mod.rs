@@ -143,7 +143,7 @@ pub enum Error {
     Unreachable(Vec<String>),
     /// These two endpoints belong to different clusters, each of which has a leader.
     #[error(
-        "{0} and {1} belong to different clusters; nothing was changed; check each with `status`"
+        "{0} and {1} belong to different clusters; nothing was changed; run `status` with each as the only endpoint"
     )]
     SeveralClusters(String, String),
     /// The command needs a group, because the endpoints belong to hosts with groups.

@@ -116,7 +116,7 @@ impl<'a> Staging<'a> {
         match fs::read_dir(self.data_dir).map(|mut files| files.any(is_data)) {
             Ok(false) if !self.complete.exists() => Ok(()),
             Ok(_) => Err(io::Error::other(format!(
-                "{} already exists and is not empty; specify a new data directory",
+                "{} already exists and is not empty; move it aside, or specify a new one",
                 self.data_dir.display()
             ))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

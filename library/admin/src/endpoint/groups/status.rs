@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use futures_util::future::join_all;
 use littleraft::raw::RawStateMachine;
+use littleraft::status::{self, Status};
 
 use super::host::Host;
 use super::readiness;
@@ -58,11 +59,24 @@ async fn check_group<M: RawStateMachine>(
     host: &Host<M>,
     group: u64,
 ) -> (Option<String>, Option<String>) {
-    if let Err(error) = host.groups.get(group) {
-        return (Some(error.to_string()), None);
-    }
+    let replica = match host.groups.get(group) {
+        Ok(replica) => replica,
+        Err(error) => return (Some(error.to_string()), None),
+    };
     match check_health(&host.target(group, BTreeMap::new())).await {
-        Ok(report) => (report.problem, report.warning),
+        Ok(report) => {
+            (report.problem.or_else(|| check_followers(&replica.status())), report.warning)
+        }
         Err(_) => (Some("the replica is not running".into()), None),
     }
+}
+
+/// Returns a member that this leader misses. Its own host may not notice, because it has not opened
+/// the group yet, or runs another cluster with the same group id.
+fn check_followers(status: &Status) -> Option<String> {
+    let mut others = status.members.iter().filter(|member| member.id != status.id);
+    let absent =
+        others.find(|member| status.followers.iter().all(|follower| follower.id != member.id));
+    let absent = absent.filter(|_| status.state == status::State::Leader)?;
+    Some(format!("replica {} does not respond to this leader", absent.id))
 }

@@ -1,6 +1,6 @@
 //! The command-line tool, against hosts with groups.
 
-use littleraft_test_support::{until, until_some};
+use littleraft_test_support::{free_address, until, until_some};
 use serde_json::json;
 
 use super::{BROKEN, Host, create, create_directory, start_hosts};
@@ -32,6 +32,28 @@ fn status_lists_all_hosts_and_their_unhealthy_groups() {
     assert_contains(&first.run(&hosts, "status").stdout(), "1     1      stopped: shutdown");
     drop(third);
     assert_contains(&first.run(&hosts, "status").stdout(), "unreachable");
+}
+
+#[test]
+fn status_fails_if_an_empty_host_is_the_only_one_that_responds() {
+    let hosts = Hosts::new();
+    let empty = Host::start(&hosts, 1);
+    empty.run_until_success(&hosts, "status");
+    let status = hosts.run(&format!("status --endpoints {},{}", empty.endpoint, free_address()));
+    status.assert_fails("cannot reach");
+}
+
+#[test]
+fn status_fails_if_a_host_runs_another_cluster_with_the_same_group_id() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..0);
+    create(&members[..2], 0..1);
+    create(&members[2..], 0..1);
+    let [first, _second, third] = members;
+    first.run(&hosts, &format!("member add --learner 3={} --group 0", third.address)).text();
+    until("the member is reported", || {
+        first.run(&hosts, "status").stdout().contains("replica 3 does not respond to this leader")
+    });
 }
 
 #[test]
