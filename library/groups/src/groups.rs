@@ -189,8 +189,8 @@ impl<M: RawStateMachine> Groups<M> {
         Ok(groups)
     }
 
-    /// Deletes this host's copy of a group, whose replica must have [stopped](Replica::stop). A
-    /// replica stops by itself when it is removed from its group.
+    /// Deletes this host's copy of a group, whose files must be closed. Wait for
+    /// [`Replica::stop`] first, even if the replica has stopped because it was removed.
     ///
     /// The deletion is atomic, even across a crash. Afterward, this host can only
     /// [`open`](Self::open) the group, so that it never bootstraps a second group with the same id.
@@ -227,7 +227,8 @@ impl<M: RawStateMachine> Groups<M> {
 
     /// Moves all leaders to other hosts, for example before a restart. The groups keep running as
     /// followers, and the host gives up any new leadership until it restarts or
-    /// [resumes](Self::resume).
+    /// [resumes](Self::resume). A group in which it has the highest priority returns to it for a
+    /// moment about every 30 seconds.
     ///
     /// # Errors
     /// Returns [`TransferError::TimedOut`] if the host still leads a group after 25 seconds, not
@@ -338,13 +339,13 @@ mod tests {
         let listen = |endpoint| tcp::listen(&options, endpoint);
         let start = |_, builder: Builder<Witness>| builder.start_witness();
         let groups =
-            Groups::start_on(&options, runtime.host(), Arc::new(RealDisk), listen, 270, start)
+            Groups::start_on(&options, runtime.host(), Arc::new(RealDisk), listen, 280, start)
                 .unwrap();
         groups.open(1).unwrap();
         let error = groups.open(2).unwrap_err().to_string();
         assert_eq!(
             error,
-            "the process may open 270 files, but its groups need 272; raise `ulimit -Hn`"
+            "the process may open 280 files, but its groups need 288; raise `ulimit -Hn`"
         );
         assert_eq!(groups.list().unwrap(), [1]);
         groups.stop().wait().unwrap();

@@ -1,13 +1,15 @@
 //! What one group may use, and what all of them may use together.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_lock::Semaphore;
 use futures_util::FutureExt;
 use littleraft::config::Timing;
-use littleraft::internal::{Budget, SharedLimits, SnapshotPermit, TaskKind, Tuning};
+use littleraft::internal::{Budget, SharedLimits, SnapshotPermit, Tuning};
 use littleraft_core::Config;
+use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::options::Options;
@@ -18,12 +20,12 @@ pub(crate) const TIMING: Timing =
 
 /// The size of a group's cache of committed entries, its write buffer and its first segment.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The size of the entries that may be in flight to one follower. All groups share the connection,
-/// so they wait for these entries too.
+/// The size of the entries that may be in flight to one follower, or to the leader. All groups share
+/// the connection, so they wait for these entries too.
 const IN_FLIGHT_BYTES: usize = 1 << 20;
 
-/// The files that a typical group keeps open: its lock, its manifest and its segments.
-const GROUP_DESCRIPTORS: u64 = 8;
+/// The files that a group with a small state keeps open: its lock, its manifest and its segments.
+const GROUP_DESCRIPTORS: u64 = 16;
 /// The descriptors that are left for connections, snapshots and the application.
 const RESERVED_DESCRIPTORS: u64 = 256;
 
@@ -50,14 +52,16 @@ pub(crate) fn tuning() -> Tuning {
 
 /// Returns the limits of the process.
 pub(crate) fn shared_limits(options: &Options) -> Arc<SharedLimits> {
-    // Saves have their own permits, so that slow transfers don't keep the logs from being compacted.
-    let saves = Arc::new(Semaphore::new(options.concurrent_snapshots));
-    let transfers = Arc::new(Semaphore::new(options.concurrent_snapshots));
+    // Saves and each recipient have their own permits, so that a hung host delays no other.
+    let semaphores = Mutex::new(BTreeMap::<_, Arc<Semaphore>>::new());
+    let count = options.concurrent_snapshots;
     Arc::new(SharedLimits {
         requests: Budget::new(options.pending_bytes),
         messages: Budget::new(options.pending_bytes),
-        snapshot_permit: Box::new(move |kind| {
-            let permits = if kind == TaskKind::SaveSnapshot { &saves } else { &transfers };
+        snapshot_permit: Box::new(move |recipient| {
+            let mut semaphores = semaphores.lock();
+            let permits =
+                semaphores.entry(recipient).or_insert_with(|| Semaphore::new(count).into());
             permits.acquire_arc().map(|permit| Box::new(permit) as SnapshotPermit).boxed()
         }),
     })

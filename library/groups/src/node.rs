@@ -148,7 +148,7 @@ impl<M: RawStateMachine> Node<M> {
                 self.leaders.sample_latency(&peers);
             }
             if tick % BALANCE_TICKS == 0 || self.is_draining.load(Ordering::Relaxed) {
-                balancer.balance(self.host.monotonic(), report, &peers, self.led());
+                balancer.balance(report, &peers, self.led(), &*self.host);
             }
             self.sleep(TICK).await;
         }

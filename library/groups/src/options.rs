@@ -32,8 +32,8 @@ pub struct Options {
     /// the others leave free. Received messages have a separate limit of the same size. Defaults to
     /// 128 MiB.
     pub pending_bytes: usize,
-    /// The number of snapshots that this host saves at a time, and the number that it sends at a
-    /// time. Defaults to 4.
+    /// The number of snapshots that this host saves at a time, and the number that it sends to
+    /// each other host at a time. Defaults to 4.
     pub concurrent_snapshots: usize,
 }
 

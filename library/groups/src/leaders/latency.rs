@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::transport::{PeerStatus, Report};
+use crate::transport::PeerStatus;
 
 /// The number of samples in which a host must be slow in order to lose its leaders.
 const MIN_SAMPLES: usize = 10;
@@ -21,6 +21,10 @@ pub(super) struct Latency {
     /// Newest first.
     samples: VecDeque<Duration>,
     fastest_sync: Option<Duration>,
+    /// The last sampled sync, which also counts for the next samples, because a slow disk may
+    /// complete none in between.
+    sync: Duration,
+    samples_without_sync: usize,
 }
 
 impl Latency {
@@ -33,7 +37,12 @@ impl Latency {
             peers.filter(|peer| peer.is_up).map(|peer| peer.round_trip).collect();
         round_trips.sort_unstable();
         let median = round_trips.get(round_trips.len().saturating_sub(1) / 2);
-        let sync = self.fastest_sync.take().unwrap_or_default();
+        self.samples_without_sync += 1;
+        if let Some(sync) = self.fastest_sync.take() {
+            self.sync = sync;
+            self.samples_without_sync = 0;
+        }
+        let sync = if self.samples_without_sync < MIN_SAMPLES { self.sync } else { Duration::ZERO };
         self.samples.push_front(sync.saturating_add(median.copied().unwrap_or_default()));
         self.samples.truncate(MAX_SAMPLES);
     }
@@ -51,8 +60,7 @@ impl Latency {
     }
 }
 
-/// Returns whether a host with this latency is clearly slower than the `other` host has ever
-/// recently been.
-pub(super) fn is_slower(latency: Duration, other: &Report) -> bool {
-    latency.saturating_sub(MARGIN) / 2 > other.max_latency
+/// Returns whether a latency is clearly higher than the maximum of the `fastest` host.
+pub(super) fn is_slow(latency: Duration, fastest: Duration) -> bool {
+    latency.saturating_sub(MARGIN) / 2 > fastest
 }

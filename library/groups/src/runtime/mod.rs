@@ -3,7 +3,7 @@
 //! | Tasks | Threads |
 //! |---|---|
 //! | Raft loops, which never block | A fixed number. Each loop stays on its thread. |
-//! | State machines | A pool, which grows while all its threads are blocked. |
+//! | State machines | A pool, which grows while its threads are blocked. |
 //! | Logs and other files | A larger pool of the same kind, so that many fsyncs overlap. |
 //! | Saving, reading and staging snapshots | One each, because they wait for each other. |
 
@@ -25,7 +25,7 @@ use self::pool::Pool;
 use self::timers::Timers;
 
 const DISK_THREADS: usize = 32;
-/// The time without progress after which each pool adds a thread.
+/// The time with little progress after which each pool adds a thread.
 const APPLY_PATIENCE: Duration = Duration::from_millis(10);
 const DISK_PATIENCE: Duration = Duration::from_millis(100);
 

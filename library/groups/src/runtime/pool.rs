@@ -1,7 +1,7 @@
 //! A pool of threads that poll tasks in the order in which they were woken.
 //!
-//! A task may block. If all threads are blocked, the pool adds another, so that a slow group cannot
-//! stall the others. A general-purpose pool for blocking work would instead add a thread for every
+//! A task may block. If the threads are mostly blocked while tasks wait, the pool adds another, so
+//! that slow groups cannot stall the others. A general-purpose pool for blocking work would instead add a thread for every
 //! task of a burst, and a burst involves all groups.
 
 use std::collections::VecDeque;
@@ -15,6 +15,10 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// The time after which an unused thread exits, unless it is the last one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A thread counts as mostly blocked if it starts fewer tasks than this per interval of the watchdog.
+const POLLS_MIN: u64 = 10;
+/// The limit of growth while tasks still start, because those may be busy rather than blocked.
+const BUSY_THREADS_MAX: usize = 32;
 /// The limit of growth, which a pool only reaches if as many tasks hang.
 const THREADS_MAX: usize = 256;
 
@@ -35,6 +39,14 @@ struct State {
     is_closed: bool,
 }
 
+impl State {
+    /// Returns whether the pool should grow, after it has started this many `polls` in an interval.
+    fn needs_thread(&self, polls: u64) -> bool {
+        let limit = if polls == 0 { THREADS_MAX } else { BUSY_THREADS_MAX };
+        !self.queue.is_empty() && polls < POLLS_MIN * self.threads as u64 && self.threads < limit
+    }
+}
+
 impl Pool {
     pub(super) fn new(name: &'static str, size: usize) -> Arc<Self> {
         let (state, has_task, has_backlog) = Default::default();
@@ -46,7 +58,7 @@ impl Pool {
         self.add_thread(&mut self.state.lock())
     }
 
-    /// Adds a thread whenever tasks have waited for `patience`, and none of them has started.
+    /// Adds a thread whenever tasks have waited for `patience`, and few of them have started.
     pub(super) fn grow_after(self: &Arc<Self>, patience: Duration) -> io::Result<()> {
         let pool = self.clone();
         thread::Builder::new()
@@ -123,8 +135,7 @@ impl Pool {
             let polls = state.polls;
             MutexGuard::unlocked(&mut state, || thread::sleep(patience));
             if has_waited
-                && state.polls == polls
-                && state.threads < THREADS_MAX
+                && state.needs_thread(state.polls - polls)
                 && let Err(error) = self.add_thread(&mut state)
             {
                 tracing::debug!(%error, "cannot add a thread");
@@ -136,4 +147,35 @@ impl Pool {
 fn detach((runnable, task): (Runnable, Task<()>)) {
     task.detach();
     runnable.schedule();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use littleraft::internal::yield_now;
+    use littleraft_test_support::until;
+
+    use super::*;
+
+    #[test]
+    fn pool_grows_for_tasks_that_block_briefly() {
+        let pool = Pool::new("test", 1);
+        pool.start().unwrap();
+        // A task starts in every interval, even on a busy host.
+        pool.grow_after(Duration::from_millis(200)).unwrap();
+        let is_done = Arc::new(AtomicBool::new(false));
+        for is_done in vec![is_done.clone(); 8] {
+            pool.spawn(async move {
+                while !is_done.load(Ordering::Relaxed) {
+                    thread::sleep(Duration::from_millis(40));
+                    yield_now().await;
+                }
+            });
+        }
+        until("the pool to grow", || pool.state.lock().threads >= 4);
+        is_done.store(true, Ordering::Relaxed);
+        until("the queue to drain", || pool.state.lock().queue.is_empty());
+        pool.close();
+    }
 }

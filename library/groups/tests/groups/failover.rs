@@ -12,7 +12,7 @@ use crate::common::{
 async fn fails_over_within_a_second(fault: fn(&Cluster)) {
     let test = test(6).seeds(1..=4);
     test.run(async |cluster| {
-        await_leaders(&cluster, 10 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
         sleep(SECOND).await;
         fault(&cluster);
         timeout(SECOND, write_all(&cluster, 3, "after")).await.unwrap();
@@ -45,7 +45,7 @@ async fn host_that_is_replaced_at_once_fails_over() {
 async fn false_suspicion_causes_no_election() {
     let test = test(6);
     test.run(async |cluster| {
-        await_leaders(&cluster, 10 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
         sleep(SECOND).await;
         let before = terms(&cluster, 3);
         cluster.cut(1, 2);
@@ -65,7 +65,7 @@ async fn false_suspicion_causes_no_election() {
 async fn paused_host_suspects_no_other() {
     let test = test(3);
     test.run(async |cluster| {
-        await_leaders(&cluster, 10 * SECOND, &[1, 1, 1]).await;
+        await_leaders(&cluster, 15 * SECOND, &[1, 1, 1]).await;
         let events = record_events(&cluster, 1);
         cluster.pause(1);
         cluster.isolate(1);

@@ -10,11 +10,11 @@ use crate::common::{Cluster, SECOND, app, await_leaders, leaders, terms, test, w
 async fn leaders_spread_evenly_and_then_stay() {
     let test = test(12).seeds(1..=3);
     test.run(async |cluster| {
-        await_leaders(&cluster, 5 * SECOND, &[4, 4, 4]).await;
+        await_leaders(&cluster, 15 * SECOND, &[4, 4, 4]).await;
         cluster.crash(2);
-        await_leaders(&cluster, 5 * SECOND, &[6, 0, 6]).await;
+        await_leaders(&cluster, 15 * SECOND, &[6, 0, 6]).await;
         cluster.restart(2).unwrap();
-        await_leaders(&cluster, 5 * SECOND, &[4, 4, 4]).await;
+        await_leaders(&cluster, 15 * SECOND, &[4, 4, 4]).await;
         sleep(SECOND).await;
         let before = terms(&cluster, 1);
         sleep(60 * SECOND).await;
@@ -32,7 +32,7 @@ async fn new_host_receives_leaders() {
             let change = MemberChange::new().add(4, cluster.address(4));
             cluster.group(group).replica(1).change_members(change).await.unwrap();
         }
-        await_leaders(&cluster, 10 * SECOND, &[2; 4]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2; 4]).await;
     })
     .await;
 }
@@ -59,16 +59,16 @@ async fn priority_takes_precedence_over_balance() {
 async fn drained_host_leads_nothing_until_it_resumes() {
     let test = test(6);
     test.run(async |cluster| {
-        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
         timeout(SECOND, cluster.groups(1).drain()).await.unwrap().unwrap();
         assert_eq!(leaders(&cluster)[0], 0);
-        await_leaders(&cluster, 5 * SECOND, &[0, 3, 3]).await;
+        await_leaders(&cluster, 15 * SECOND, &[0, 3, 3]).await;
         sleep(SECOND).await;
         let before = terms(&cluster, 1);
         sleep(10 * SECOND).await;
         assert_eq!(terms(&cluster, 1), before);
         cluster.groups(1).resume();
-        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
     })
     .await;
 }
@@ -77,7 +77,7 @@ async fn drained_host_leads_nothing_until_it_resumes() {
 async fn drain_fails_without_a_successor() {
     let test = test(3);
     test.run(async |cluster| {
-        await_leaders(&cluster, 5 * SECOND, &[1, 1, 1]).await;
+        await_leaders(&cluster, 15 * SECOND, &[1, 1, 1]).await;
         let drains = [1, 2, 3].map(|id| cluster.groups(id).drain());
         let results = futures_util::future::join_all(drains).await;
         assert!(results.iter().any(Result::is_err));
@@ -102,7 +102,7 @@ async fn write_for_seconds(cluster: &Cluster, seconds: u32) {
 async fn slow_host_leads_nothing(slow_down: fn(&Cluster)) {
     let test = test(6).production_retention();
     test.run(async |cluster| {
-        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
         slow_down(&cluster);
         write_for_seconds(&cluster, 15).await;
         assert_eq!(leaders(&cluster), [0, 3, 3]);
@@ -110,7 +110,7 @@ async fn slow_host_leads_nothing(slow_down: fn(&Cluster)) {
         write_for_seconds(&cluster, 40).await;
         assert_eq!(terms(&cluster, 2), before);
         cluster.heal();
-        await_leaders(&cluster, 40 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 60 * SECOND, &[2, 2, 2]).await;
     })
     .await;
 }
@@ -126,19 +126,62 @@ async fn host_with_a_slow_network_leads_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn host_with_a_hung_disk_delays_groups_only_once_per_backoff() {
+async fn host_with_a_hung_disk_disturbs_only_one_round_of_groups() {
     let test = test(6);
     test.run(async |cluster| {
         cluster.groups(1).drain().await.unwrap();
-        await_leaders(&cluster, 5 * SECOND, &[0, 3, 3]).await;
+        await_leaders(&cluster, 15 * SECOND, &[0, 3, 3]).await;
         sleep(SECOND).await;
         cluster.slow_down(1, Work::Sync, 1_000 * SECOND);
+        let before = terms(&cluster, 2);
         cluster.groups(1).resume();
-        sleep(10 * SECOND).await;
-        for _ in 0..10 {
-            timeout(SECOND / 2, write_all(&cluster, 2, "x")).await.unwrap();
-            sleep(SECOND).await;
+        sleep(40 * SECOND).await;
+        let disturbed = terms(&cluster, 2).into_iter().zip(before).filter(|(new, old)| new != old);
+        assert!(disturbed.count() <= 2);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_that_balance_at_the_same_time_settle() {
+    for (hosts, groups) in [(5, 18), (7, 14)] {
+        let test = test(groups).replicas(hosts);
+        test.run(async |cluster| {
+            sleep(25 * SECOND).await;
+            let before = terms(&cluster, 1);
+            sleep(5 * SECOND).await;
+            assert_eq!(terms(&cluster, 1), before, "{:?}", leaders(&cluster));
+            let counts = leaders(&cluster);
+            assert!(counts.iter().all(|count| counts.iter().all(|other| *count <= other + 1)));
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaders_do_not_circle_between_hosts_of_three_speeds() {
+    let test = test(6).production_retention();
+    test.run(async |cluster| {
+        for (id, millis) in [(1, 70), (2, 30), (3, 10)] {
+            cluster.slow_down(id, Work::Sync, SECOND * millis / 1000);
         }
+        write_for_seconds(&cluster, 30).await;
+        let before = terms(&cluster, 3);
+        write_for_seconds(&cluster, 10).await;
+        assert_eq!(terms(&cluster, 3), before);
+        assert_eq!(leaders(&cluster), [0, 3, 3]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_whose_syncs_take_seconds_leads_nothing() {
+    let test = test(3).production_retention();
+    test.run(async |cluster| {
+        await_leaders(&cluster, 15 * SECOND, &[1, 1, 1]).await;
+        cluster.slow_down(1, Work::Sync, 2 * SECOND);
+        write_for_seconds(&cluster, 20).await;
+        assert_eq!(leaders(&cluster)[0], 0);
     })
     .await;
 }

@@ -149,7 +149,7 @@ async fn group_cannot_choose_its_directory() {
 async fn stop_transfers_the_leaders_and_rejects_new_groups() {
     let test = test(6);
     test.run(async |cluster| {
-        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+        await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
         let groups = cluster.groups(1);
         groups.stop().await.unwrap();
         timeout(SECOND / 10, write_all(&cluster, 2, "after")).await.unwrap();

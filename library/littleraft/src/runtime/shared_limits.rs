@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::BoxFuture;
+use littleraft_core::ReplicaId;
 
-use crate::runtime::host::TaskKind;
+/// The size up to which a queue may always grow, so that small requests never depend on the others.
+const GUARANTEED_BYTES: usize = 16 << 10;
 
 /// Allows one snapshot to be saved or sent, until it is dropped.
 pub type SnapshotPermit = Box<dyn Send>;
@@ -16,13 +18,14 @@ pub struct SharedLimits {
     pub requests: Arc<Budget>,
     /// The memory of received messages. It is separate, because requests wait for messages.
     pub messages: Arc<Budget>,
-    /// Waits until a task of the kind `SaveSnapshot` or `ReadSnapshot` may start.
-    pub snapshot_permit: Box<dyn Fn(TaskKind) -> BoxFuture<'static, SnapshotPermit> + Send + Sync>,
+    /// Waits until a snapshot may be sent to this replica or, with `None`, be saved.
+    pub snapshot_permit:
+        Box<dyn Fn(Option<ReplicaId>) -> BoxFuture<'static, SnapshotPermit> + Send + Sync>,
 }
 littleraft_core::impl_debug!(SharedLimits { requests, messages });
 
 /// Memory for several queues. A queue may only grow while it is smaller than the free memory, so
-/// that full queues always leave room for the others (dynamic thresholds).
+/// that a full queue leaves as much room for the others (dynamic thresholds).
 #[derive(Debug)]
 pub struct Budget {
     max_bytes: usize,
@@ -37,7 +40,8 @@ impl Budget {
 
     /// Counts an item, and returns whether a queue that already has `queued` bytes may take it.
     pub(super) fn add(&self, queued: usize, bytes: usize) -> bool {
-        queued < self.max_bytes.saturating_sub(self.used.fetch_add(bytes, Ordering::Relaxed))
+        let used = self.used.fetch_add(bytes, Ordering::Relaxed);
+        queued < self.max_bytes.saturating_sub(used) || queued + bytes <= GUARANTEED_BYTES
     }
 
     pub(super) fn remove(&self, bytes: usize) {

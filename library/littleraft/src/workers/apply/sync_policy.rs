@@ -37,13 +37,8 @@ pub(super) struct SyncPolicy {
 }
 
 impl SyncPolicy {
-    pub(super) fn new<M: RawStateMachine>(
-        state: &ReplicatedState<M>,
-        storage: &Storage,
-        config: &Config,
-        workers: Workers,
-    ) -> Self {
-        let mut policy = Self {
+    pub(super) fn new(storage: &Storage, config: &Config, workers: Workers) -> Self {
+        Self {
             retention: config.retention(),
             new: ReplayCost::default(),
             durable: 0,
@@ -52,9 +47,7 @@ impl SyncPolicy {
             received: storage.snapshot.as_ref().map(|base| base.position.index),
             files: storage.files.clone(),
             workers,
-        };
-        policy.remove_staged(state);
-        policy
+        }
     }
 
     pub(super) fn record_install(&mut self, index: u64) {
@@ -122,7 +115,7 @@ impl SyncPolicy {
 
     /// Removes a received snapshot that only refers to staged data. Once the staged data has become
     /// the live state, the snapshot is no longer a usable copy of the state.
-    fn remove_staged<M: RawStateMachine>(&mut self, state: &ReplicatedState<M>) {
+    pub(super) fn remove_staged<M: RawStateMachine>(&mut self, state: &ReplicatedState<M>) {
         if self.received.is_some() && state.stager().is_some() {
             self.remove_received(state.durable_index());
         }
