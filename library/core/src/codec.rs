@@ -123,9 +123,7 @@ impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Truncated => f.write_str("unexpected end of input"),
-            Self::Invalid(reason) => {
-                write!(f, "{reason} (the data is corrupted or from an incompatible version)")
-            }
+            Self::Invalid(reason) => f.write_str(reason),
             Self::Trailing(count) => write!(f, "{count} trailing bytes after the end of the value"),
         }
     }

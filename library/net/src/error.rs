@@ -99,7 +99,7 @@ pub enum Reason {
     #[error("corrupt frame: {0}")]
     Corrupt(&'static str),
     /// The message in a frame cannot be decoded.
-    #[error("cannot decode message: {0}")]
+    #[error("cannot decode message: {0}; the peer may run an incompatible version")]
     Undecodable(DecodeError),
     /// A message exceeds the size limit.
     #[error("message of {bytes} bytes exceeds the limit of {limit}")]

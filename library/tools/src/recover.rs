@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use littleraft::internal::{Host, RealHost, StopMarker, newest_membership, to_cluster_time};
+use littleraft::internal::{
+    Host, RealHost, StopMarker, check_stored_release, newest_membership, to_cluster_time,
+};
 use littleraft::raw::DurableStateMachine;
 use littleraft_core::{
     Codec, Entry, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, Restored,
@@ -258,6 +260,7 @@ impl LockedDirectory {
         let identity = log.identity();
         let restored = log.restored().clone();
         let snapshot = newest_snapshot(&log.snapshots(), &restored)?;
+        check_stored_release(&restored, snapshot.as_ref())?;
         let ahead = snapshot.clone().filter(|base| is_ahead(&restored, base.position));
         let membership = match &ahead {
             Some(base) => base.membership.clone(),

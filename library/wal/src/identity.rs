@@ -43,7 +43,7 @@ pub(crate) fn load(dir: Dir<'_>) -> Result<Option<Identity>, Error> {
         Err(InvalidRecord::Version(found @ 1..)) => {
             Err(Error::FormatMismatch { path, found, known: FORMAT_VERSION })
         }
-        Err(error) => Err(Corruption::new(path, 0, error.to_string()).into()),
+        Err(error) => Err(error.at(&path, 0)),
     }
 }
 

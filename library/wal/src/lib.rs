@@ -64,4 +64,4 @@ pub use snapshot::{NewestSnapshot, SnapshotReader, SnapshotStore, SnapshotWriter
 pub use wal::{Appended, Options, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.
-pub(crate) const FORMAT_VERSION: u32 = 12;
+pub(crate) const FORMAT_VERSION: u32 = 13;

@@ -8,10 +8,13 @@
 //! The length counts the value and the padding, and the checksum covers the version and everything
 //! after itself.
 
+use std::path::Path;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError};
 
 use crate::FORMAT_VERSION;
+use crate::error::{Corruption, Error};
 
 /// The size of the fields before the value.
 const PREFIX_BYTES: usize = 20;
@@ -31,6 +34,16 @@ pub(crate) enum InvalidRecord {
     Checksum,
     #[error(transparent)]
     Value(#[from] DecodeError),
+}
+
+impl InvalidRecord {
+    /// Returns the error for a record at `offset` in `file`.
+    pub(crate) fn at(self, file: &Path, offset: u64) -> Error {
+        match self {
+            Self::Value(source) => Error::UnknownFormat { file: file.into(), offset, source },
+            _ => Corruption::new(file, offset, self.to_string()).into(),
+        }
+    }
 }
 
 /// A value that is stored as a record.
@@ -54,6 +67,11 @@ pub(crate) trait Record: Codec {
         prefix.put_u32_le(FORMAT_VERSION);
         prefix.put_u32_le(checksum);
         record
+    }
+
+    /// Like [`from_record`](Self::from_record), for the `bytes` at `offset` in `file`.
+    fn read(bytes: &[u8], file: &Path, offset: u64) -> Result<Self, Error> {
+        Self::from_record(bytes).map_err(|invalid| invalid.at(file, offset))
     }
 
     /// Verifies and decodes the record at the start of `bytes`.

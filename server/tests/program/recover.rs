@@ -211,7 +211,7 @@ fn unrecoverable_directory_is_reported() {
             "identity",
             &[8, 12],
             1,
-            "identity has format version 99, but this binary reads version 12",
+            "identity has format version 99, but this binary reads version 13",
         ),
         ("identity", &[20], 3, "identity is corrupt at byte 0"),
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.

@@ -199,6 +199,7 @@ impl Generator {
                 timing: self.maybe(Self::timing),
                 cluster: self.number(),
                 settings_hash: self.number(),
+                min_release: self.maybe(|values| (values.number() as u32, values.number() as u32)),
             },
             terms: self.list(Self::position),
         }
@@ -596,11 +597,7 @@ fn errors_name_the_unknown_value() {
     let mut entry = golden_entry().to_bytes().to_vec();
     entry[13] = 17;
     let error = Entry::from_bytes(entry.into()).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "unknown enum variant 17 at position 13 (the data is corrupted or from an incompatible \
-         version)"
-    );
+    assert_eq!(error.to_string(), "unknown enum variant 17 at position 13");
 
     let mut message = Generator::with_seed(6).message().to_bytes().to_vec();
     message[0] += 1;

@@ -26,6 +26,8 @@ pub struct Status {
     /// The hash of the cluster's initial settings.
     #[serde(skip)]
     pub(super) settings_hash: u64,
+    #[serde(skip)]
+    pub(super) min_release: Option<(u32, u32)>,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices or the state of the network change.
     pub revision: u64,
@@ -171,6 +173,7 @@ impl Status {
             cluster_id: None,
             token_hash: 0,
             settings_hash: 0,
+            min_release: None,
             is_voter: false,
             others_form_majority: false,
             revision: 0,
@@ -212,6 +215,7 @@ impl Status {
         self.cluster_timing = membership.timing;
         self.token_hash = membership.token_hash;
         self.settings_hash = membership.settings_hash;
+        self.min_release = membership.min_release;
     }
 
     /// Returns the latest membership.
@@ -223,6 +227,7 @@ impl Status {
             cluster: self.cluster_id.unwrap_or_default(),
             token_hash: self.token_hash,
             settings_hash: self.settings_hash,
+            min_release: self.min_release,
         }
     }
 

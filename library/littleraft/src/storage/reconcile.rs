@@ -5,7 +5,7 @@ use std::io;
 use littleraft_core::{Entry, Membership, Restored, SnapshotMeta};
 
 use super::Storage;
-use crate::error::{StartError, StorageError};
+use crate::error::{StartError, StopReason, StorageError};
 use crate::state_machine::raw::{Kind, RawStateMachine};
 use crate::state_machine::replicated::snapshot_format;
 use crate::state_machine::session::table::{Sessions, library_state};
@@ -137,7 +137,7 @@ fn check_no_entries_lost(at: &SnapshotMeta, storage: &Storage) -> Result<(), Sto
 ///
 /// # Errors
 ///
-/// Fails if its library state is corrupt.
+/// Fails if its library state is corrupt, or from a newer release.
 pub fn persisted_meta<M: RawStateMachine>(
     machine: &M,
     log: &SnapshotMeta,
@@ -145,9 +145,11 @@ pub fn persisted_meta<M: RawStateMachine>(
     let initial = SnapshotMeta { membership: log.membership.clone(), ..SnapshotMeta::default() };
     match M::Kind::last_persisted(machine) {
         Some((position, library)) if position.index > 0 => {
-            let (base, sessions) = library.read().map_err(|error| {
-                let text = format!("the state machine has no valid library state: {error}");
-                StartError::CorruptState(text)
+            let unknown = |error| StopReason::unknown_format("library state", position, error);
+            let contents = library.read().map_err(unknown).map_err(StartError::Stopped)?;
+            let (base, sessions) = contents.ok_or_else(|| {
+                let text = "the state machine has no valid library state: checksum mismatch";
+                StartError::CorruptState(text.into())
             })?;
             if base.position != position {
                 let text = format!(

@@ -14,6 +14,7 @@ mod learners;
 mod limits;
 mod log;
 mod member_changes;
+mod newer_releases;
 mod peers;
 mod proposals;
 mod reads;

@@ -70,6 +70,7 @@ fn base() -> SnapshotMeta {
             cluster: 32,
             token_hash: 33,
             settings_hash: 34,
+            min_release: Some((150, 151)),
         },
         terms: vec![LogId::new(1, 2), LogId::new(5, 9)],
     }

@@ -7,7 +7,7 @@ use littleraft_core::Identity;
 
 use super::Torn;
 use super::verdict::{Evidence, Header, Location, Verdict};
-use crate::error::Error;
+use crate::error::{Error, unless_corrupt};
 use crate::fs::IoError;
 use crate::record::Record;
 use crate::segment::{ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment};
@@ -127,9 +127,11 @@ impl<'a> Batches<'a> {
 
     /// Returns the batch at the current offset and advances, if it is intact and continues the
     /// chain.
-    fn read_batch(&mut self) -> Result<Option<Batch>, IoError> {
-        let header = self.owner.parse(self.window.header_at(self.offset)?);
-        let Some(header) = header.filter(|header| header.chain == self.chain) else {
+    fn read_batch(&mut self) -> Result<Option<Batch>, Error> {
+        let file = self.window.segment.file.path();
+        let header = BatchHeader::read(self.window.header_at(self.offset)?, file, self.offset);
+        let is_next = |header: &BatchHeader| self.owner.owns(header) && header.chain == self.chain;
+        let Some(header) = unless_corrupt(header)?.filter(is_next) else {
             return Ok(None);
         };
         let body_offset = self.offset + HEADER_BYTES as u64;
@@ -178,7 +180,7 @@ impl<'a> Batches<'a> {
 }
 
 impl Iterator for Batches<'_> {
-    type Item = Result<Batch, IoError>;
+    type Item = Result<Batch, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.recorded_end.is_some_and(|end| self.offset >= end) {

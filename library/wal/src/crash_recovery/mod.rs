@@ -19,10 +19,10 @@ use self::batches::{Batch, Batches};
 use self::verdict::loss_before_checkpoint;
 use crate::body::{Body, decode_body};
 use crate::error::{Corruption, Error, unless_corrupt};
-use crate::fs::{Dir, File, IoError, if_exists};
+use crate::fs::{Dir, File, if_exists};
 use crate::log_state::LogState;
 use crate::manifest::{self, LogOffset, SegmentList};
-use crate::record::Record;
+use crate::record::{InvalidRecord, Record};
 use crate::segment::{Chain, HEADER_BYTES, Segment, SegmentHeader, segment_name};
 use crate::suffix::Suffix;
 
@@ -223,7 +223,10 @@ impl Scan {
         let mut last_batch = None;
         for batch in &mut batches {
             let batch = batch?;
-            self.replay(&batch, segment.number, is_oldest)
+            let body = decode_body(batch.body.clone()).map_err(|error| {
+                InvalidRecord::Value(error).at(segment.file.path(), batch.offset)
+            })?;
+            self.replay(&batch, body, segment.number, is_oldest)
                 .map_err(|reason| segment.corruption(batch.offset, reason))?;
             last_batch = Some(batch);
         }
@@ -233,9 +236,13 @@ impl Scan {
     }
 
     /// Applies the body of a batch, or returns a description of its corruption.
-    fn replay(&mut self, batch: &Batch, segment: u64, is_oldest: bool) -> Result<(), String> {
-        let Body { opening, writes } =
-            decode_body(batch.body.clone()).map_err(|error| format!("invalid batch: {error}"))?;
+    fn replay(
+        &mut self,
+        batch: &Batch,
+        Body { opening, writes }: Body,
+        segment: u64,
+        is_oldest: bool,
+    ) -> Result<(), String> {
         if opening.is_some() != batch.is_first() {
             return Err("the log state is missing or misplaced".into());
         }
@@ -336,8 +343,9 @@ pub(crate) fn read_header(
     file: &File,
     number: u64,
     directory_id: u64,
-) -> Result<Option<SegmentHeader>, IoError> {
-    let header = SegmentHeader::from_record(&file.read_vec(0, HEADER_BYTES)?).ok();
+) -> Result<Option<SegmentHeader>, Error> {
+    let bytes = file.read_vec(0, HEADER_BYTES)?;
+    let header = unless_corrupt(SegmentHeader::read(&bytes, file.path(), 0))?;
     Ok(header.filter(|header| header.directory_id == directory_id && header.segment == number))
 }
 

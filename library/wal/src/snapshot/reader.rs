@@ -28,14 +28,11 @@ littleraft_core::impl_debug!(SnapshotReader { file, base });
 
 impl SnapshotReader {
     pub(super) fn new(file: File, directory_id: u64) -> Result<Self, Error> {
-        let corrupt = |offset, reason: String| Corruption::new(file.path(), offset, reason);
         let end = file.length()?.saturating_sub(Trailer::PADDED_BYTES as u64);
-        let trailer = Trailer::from_record(&file.read_vec(end, Trailer::PADDED_BYTES)?)
-            .map_err(|error| corrupt(end, format!("invalid snapshot trailer: {error}")))?;
+        let trailer = Trailer::read(&file.read_vec(end, Trailer::PADDED_BYTES)?, file.path(), end)?;
         let content_offset = end.saturating_sub(trailer.length);
-        let label =
-            Label::from_record(&file.read_vec(0, content_offset.min(LABEL_BYTES_MAX) as usize)?)
-                .map_err(|error| corrupt(0, format!("invalid snapshot header: {error}")))?;
+        let label_bytes = file.read_vec(0, content_offset.min(LABEL_BYTES_MAX) as usize)?;
+        let label = Label::read(&label_bytes, file.path(), 0)?;
         if label.directory_id != directory_id {
             return Err(Error::ForeignSnapshot {
                 file: file.path().to_path_buf(),

@@ -1,5 +1,5 @@
 //! Tests that this version shares a log with a next version whose types have additional optional
-//! fields. The next version follows `FORMAT.md`.
+//! fields, and that it rejects what it cannot decode. The next version follows `FORMAT.md`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use super::harness::*;
 use crate::log_state::LogState;
 use crate::record::Record;
 use crate::segment::{ALIGNMENT, BatchHeader, HEADER_BYTES, segment_number};
+use crate::{CorruptDirectory, Error, FORMAT_VERSION, SnapshotStore};
 
 const NOTE: &str = "a new field";
 
@@ -36,7 +37,7 @@ struct NextEntry {
     #[n(1)]
     proposal: u64,
     #[n(2)]
-    kind: EntryKind,
+    kind: u8,
     #[n(3)]
     time: u64,
     #[n(4)]
@@ -45,6 +46,11 @@ struct NextEntry {
     payload: Bytes,
     #[n(6)]
     note: Option<String>,
+}
+
+/// Returns the encoding of the entry kind of a command.
+fn command() -> u8 {
+    EntryKind::Command.to_bytes()[0]
 }
 
 struct Batch {
@@ -74,7 +80,7 @@ fn batches(disk: &TestDisk) -> Vec<Batch> {
 }
 
 /// Appends a write in which the header and each entry have a note. Returns the segment's path.
-fn append_as_next_version(disk: &TestDisk, write: &Write) -> PathBuf {
+fn append_as_next_version(disk: &TestDisk, write: &Write, kind: u8) -> PathBuf {
     let header = NextWriteHeader {
         hard_state: write.hard_state,
         base: None,
@@ -87,6 +93,7 @@ fn append_as_next_version(disk: &TestDisk, write: &Write) -> PathBuf {
     for entry in write.entries.iter() {
         let mut next = NextEntry::from_bytes(entry.to_bytes()).expect("decodes");
         next.note = Some(NOTE.into());
+        next.kind = kind;
         let encoded = next.to_bytes();
         let note = next.note.to_bytes();
         let before_payload = &encoded[..encoded.len() - note.len() - next.payload.len()];
@@ -131,7 +138,7 @@ fn log_survives_upgrade_downgrade_and_upgrade() {
     drop(wal);
 
     assert_eq!(read_as_next_version(&disk), [(1, None)]);
-    append_as_next_version(&disk, &writes[1]);
+    append_as_next_version(&disk, &writes[1], command());
 
     let (mut wal, recovered) = open(&disk).expect("opens");
     assert_eq!(recovered.restored, model(&writes[..2]));
@@ -149,7 +156,7 @@ fn log_survives_upgrade_downgrade_and_upgrade() {
 fn corruption_of_an_unknown_field_is_detected() {
     let disk = Arc::new(TestDisk::default());
     drop(open(&disk).expect("opens"));
-    let path = append_as_next_version(&disk, &write(1, 1, 1));
+    let path = append_as_next_version(&disk, &write(1, 1, 1), command());
     let (wal, _) = open(&disk).expect("opens");
     assert!(wal.reader().read(1, 1, usize::MAX).is_ok());
 
@@ -158,4 +165,78 @@ fn corruption_of_an_unknown_field_is_detected() {
     bytes[note.expect("entry should have a note")] ^= 1;
     disk.set_bytes(&path, bytes);
     assert!(wal.reader().read(1, 1, usize::MAX).is_err());
+}
+
+/// Checks that `open` reports an unknown format in `path`, and modifies no file.
+#[track_caller]
+fn assert_rejected<T>(disk: &TestDisk, path: &Path, open: impl FnOnce() -> Result<T, Error>) {
+    let contents = || disk.paths().iter().map(|path| disk.bytes(path)).collect::<Vec<_>>();
+    let before = contents();
+    let error = open().err();
+    assert!(matches!(&error, Some(Error::UnknownFormat { file, .. }) if file == path), "{error:?}");
+    assert!(contents() == before, "files should be unmodified");
+}
+
+#[test]
+fn unknown_kind_of_entry_is_not_corruption() {
+    let disk = Arc::new(TestDisk::default());
+    drop(open(&disk).expect("opens"));
+    let path = append_as_next_version(&disk, &write(1, 1, 1), 17);
+    assert_rejected(&disk, &path, || open(&disk));
+}
+
+/// Makes the first record of this kind undecodable, with a valid checksum. Returns its file.
+fn change_record(disk: &TestDisk, kind: &[u8]) -> PathBuf {
+    let find = |path: PathBuf| {
+        let start = disk.bytes(&path).windows(kind.len()).position(|bytes| bytes == kind)?;
+        Some((path, start))
+    };
+    let (path, start) = disk.paths().into_iter().find_map(find).expect("record should exist");
+    let mut bytes = disk.bytes(&path);
+    let record = &mut bytes[start..];
+    let end = 20 + (&record[16..]).get_u32_le() as usize;
+    record[20] = true.to_bytes()[0];
+    let checksum = crc32c::crc32c(&[&FORMAT_VERSION.to_le_bytes(), &record[16..end]].concat());
+    (&mut record[12..]).put_u32_le(checksum);
+    disk.set_bytes(&path, bytes);
+    path
+}
+
+#[test]
+fn undecodable_record_of_the_log_is_neither_torn_nor_corrupt() {
+    for kind in ["LRIDENT", "LRMANIF", "LRWALSG", "LRBATCH"] {
+        let disk = Arc::new(TestDisk::default());
+        let (mut wal, _) = open(&disk).expect("opens");
+        wal.append(&[&write(1, 1, 1)]).expect("appends");
+        drop(wal);
+        let path = change_record(&disk, kind.as_bytes());
+        assert_rejected(&disk, &path, || open(&disk));
+        assert_rejected(&disk, &path, || CorruptDirectory::read(&*disk, Path::new(DIR)));
+    }
+}
+
+/// A state machine may report its newer files as corrupt before the log is opened.
+#[test]
+fn directory_of_another_version_cannot_be_repaired() {
+    let disk = Arc::new(TestDisk::default());
+    drop(open(&disk).expect("opens"));
+    let path = Path::new(DIR).join("identity");
+    let mut bytes = disk.bytes(&path);
+    bytes[8] += 1;
+    bytes[12] ^= 1;
+    disk.set_bytes(&path, bytes);
+    let error = CorruptDirectory::read(&*disk, Path::new(DIR)).err();
+    assert!(matches!(error, Some(Error::FormatMismatch { .. })), "{error:?}");
+}
+
+#[test]
+fn undecodable_snapshot_is_not_skipped() {
+    for kind in ["LRSNAPS", "LRSNEND"] {
+        let disk = Arc::new(TestDisk::default());
+        let store = SnapshotStore::open(disk.clone(), Path::new(DIR), 1).expect("opens");
+        let base = write_with_base(5, 1).base.expect("write should have a base");
+        store.begin(&base).and_then(|writer| writer.finish()).expect("saves");
+        let path = change_record(&disk, kind.as_bytes());
+        assert_rejected(&disk, &path, || store.newest(LogId::default()));
+    }
 }

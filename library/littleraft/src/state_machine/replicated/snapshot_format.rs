@@ -65,7 +65,9 @@ pub fn read_with<T>(
     read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
 ) -> io::Result<(Sessions, T)> {
     let mut stream = TrailerReader::new(Box::new(stream));
-    let parsed = read_sessions(&mut stream).and_then(|sessions| {
+    // Only an intact stream can have another format.
+    let sessions = read_sessions(&mut stream).or_else(|error| stream.verify().and(Err(error)));
+    let parsed = sessions.and_then(|sessions| {
         let state = read(&mut stream)?;
         stream.verify()?;
         Ok((sessions, state))
@@ -80,14 +82,18 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let mut length = [0; 4];
     stream.read_exact(&mut magic)?;
     if magic != MAGIC {
-        return Err(invalid("the snapshot is corrupt, or has a different format version"));
+        return Err(invalid(
+            "the snapshot has another format version; use the binary that wrote it",
+        ));
     }
     stream.read_exact(&mut length)?;
     let length = u64::from(u32::from_le_bytes(length));
     let mut sessions = Vec::new();
     stream.take(length).read_to_end(&mut sessions)?;
     Sessions::from_bytes(sessions.into()).map_err(|error| {
-        invalid(&format!("the snapshot is corrupt: cannot decode its sessions: {error}"))
+        invalid(&format!(
+            "cannot decode the sessions ({error}); use the binary that wrote the snapshot"
+        ))
     })
 }
 
@@ -228,6 +234,22 @@ mod tests {
             bad[at] ^= 1;
             assert!(read_back(bad).is_err(), "byte {at}");
             assert!(read_back(intact_stream[..at].to_vec()).is_err(), "truncated at {at}");
+        }
+    }
+
+    #[test]
+    fn only_a_checksum_mismatch_is_reported_as_corruption() {
+        // The first byte of the magic number, and that of the sessions.
+        for at in [0, 8] {
+            let mut changed = stream(b"some state");
+            changed[at] = 0xf5;
+            let error = read_back(changed.clone()).unwrap_err().to_string();
+            assert!(error.contains("corrupt"), "{error}");
+
+            let (content, trailer) = changed.split_last_chunk_mut().unwrap();
+            *trailer = crc32c::crc32c(content).to_le_bytes();
+            let error = read_back(changed).unwrap_err().to_string();
+            assert!(error.contains("use the binary that wrote"), "{error}");
         }
     }
 

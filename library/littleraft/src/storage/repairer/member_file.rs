@@ -3,6 +3,7 @@
 //! There are two copies. The outer one, next to the data directory, survives the loss of that
 //! directory. The inner one can be written even if the parent directory is read-only.
 
+use std::io;
 use std::path::{self, PathBuf};
 use std::time::Duration;
 
@@ -81,12 +82,17 @@ impl MemberFile {
         self.repairs.push(RepairRecord { cause, started_at, finished_at: None, old_data });
     }
 
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        let (checksum, content) = bytes.strip_prefix(HEADER)?.split_first_chunk()?;
-        if u32::from_le_bytes(*checksum) != crc32c::crc32c(content) {
-            return None;
-        }
-        Self::from_bytes(Bytes::copy_from_slice(content)).ok()
+    /// Returns `None` if the file is corrupt, and an error if it is intact but cannot be decoded.
+    fn parse(bytes: &[u8]) -> io::Result<Option<Self>> {
+        // Another format has another number in its first line.
+        let parts =
+            bytes.splitn(2, |byte| *byte == b'\n').nth(1).and_then(<[u8]>::split_first_chunk);
+        let intact = parts.filter(|(checksum, content)| {
+            !content.is_empty() && **checksum == crc32c::crc32c(content).to_le_bytes()
+        });
+        let file = intact.map(|(_, content)| Self::from_bytes(Bytes::copy_from_slice(content)));
+        let unknown = |error| io::Error::other(format!("{error}; use the binary that wrote it"));
+        file.transpose().map_err(unknown)
     }
 }
 
@@ -113,7 +119,7 @@ impl Repairer {
         let mut outcome = Ok(None);
         for path in [self.inner_path()].into_iter().chain(self.outer_path()) {
             let bytes = self.disk.read_file(&path, BYTES_MAX);
-            match bytes.map(|bytes| MemberFile::parse(&bytes)) {
+            match bytes.and_then(|bytes| MemberFile::parse(&bytes)) {
                 Ok(Some(file)) => return Ok(Some(file)),
                 Err(source) if is_present(&*self.disk, &path).unwrap_or(true) => {
                     let context = format!("cannot read the member file {}", path.display());

@@ -22,7 +22,7 @@ impl Repairer {
     /// Locks the data directory of a stopped member, and reads its intact part.
     ///
     /// # Errors
-    /// Fails if the member is running, or on an I/O error.
+    /// Fails if the member is running, if the directory has another format, or on an I/O error.
     pub fn inspect(&self) -> Result<CorruptDirectory, RepairError> {
         Ok(CorruptDirectory::read(&*self.disk, &self.dir).map_err(open_failed)?)
     }

@@ -1,0 +1,147 @@
+//! Data and clusters of a newer release, which a replica must reject without a repair.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use littleraft_core::message::{AppendEntries, Body};
+use littleraft_core::{
+    Codec, Entry, EntryKind, HardState, Identity, LogId, MemberId, Membership, ReplicaId,
+    SnapshotMeta, Write,
+};
+use littleraft_wal::Disk;
+
+use super::fixture::{
+    Node, SECOND, Settings, Store, TestDisk, WorkerEnv, command, empty_append, id,
+    initial_snapshot_meta, snapshot_at,
+};
+use crate::raw::LibraryState;
+use crate::state_machine::session::table::{Sessions, library_state};
+use crate::storage::reconcile::persisted_meta;
+use crate::storage::repairer::MemberFile;
+
+const OWN: MemberId = MemberId { replica: ReplicaId(1), directory_id: 1 };
+const OUTDATED: &str = "the cluster needs Little Raft 99.0 or later";
+const UNKNOWN_FORMAT: &str = "use the binary that wrote it";
+/// A CBOR value that is not a struct.
+const UNDECODABLE: &[u8] = &[0xf5];
+
+fn needing(release: (u32, u32)) -> Membership {
+    Membership { version: 2, min_release: Some(release), ..initial_snapshot_meta(1, 3).membership }
+}
+
+fn membership_entry(payload: Bytes) -> Entry {
+    Entry { kind: EntryKind::Membership, ..command(1, payload) }
+}
+
+/// Starts a member whose log has a membership entry with this payload.
+fn start_with_membership(payload: Bytes) -> Node {
+    let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
+    let write = Write {
+        id: 0,
+        hard_state: HardState { current_term: 1, ..HardState::default() },
+        base: None,
+        entries: [membership_entry(payload)].into(),
+    };
+    disk.open_storage(OWN).append(&write).unwrap();
+    Node::start(0, disk, &Settings::default(), Duration::ZERO)
+}
+
+#[track_caller]
+fn assert_stopped_without_repair(node: &Node, text: &str) {
+    let status = node.status();
+    assert_eq!(status.repair, None);
+    let reason = status.stopped.expect("replica should have stopped").to_string();
+    assert!(reason.contains(text), "{reason}");
+}
+
+#[test]
+fn start_checks_each_membership_in_the_log() {
+    assert!(start_with_membership(needing((0, 3)).to_bytes()).is_running());
+    for (payload, text) in
+        [(needing((99, 0)).to_bytes(), OUTDATED), (UNDECODABLE.into(), UNKNOWN_FORMAT)]
+    {
+        let node = start_with_membership(payload);
+        assert_stopped_without_repair(&node, "failed to start");
+        assert_stopped_without_repair(&node, text);
+    }
+}
+
+#[test]
+fn start_checks_a_snapshot_that_is_ahead_of_the_log() {
+    let env = WorkerEnv::new();
+    env.save_snapshot(
+        &SnapshotMeta { membership: needing((99, 0)), ..snapshot_at(5, 1) },
+        Vec::new(),
+    );
+    let disk = env.disk.clone();
+    drop(env);
+    let node = Node::start(0, disk, &Settings::default(), Duration::ZERO);
+    assert_stopped_without_repair(&node, OUTDATED);
+}
+
+#[test]
+fn outdated_member_does_not_repair_its_data() {
+    let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
+    let repairer = disk.repairer();
+    let file = MemberFile::new(disk.open_storage(OWN).identity, needing((99, 0)));
+    assert!(repairer.write_member_file(&file).is_empty());
+    disk.remove(&repairer.dir.join("manifest")).unwrap();
+    let node = Node::start(0, disk, &Settings::default(), Duration::ZERO);
+    assert_stopped_without_repair(&node, OUTDATED);
+}
+
+#[test]
+fn join_checks_the_committed_membership() {
+    let disk = TestDisk::default();
+    let committed = SnapshotMeta { membership: needing((99, 0)), ..SnapshotMeta::default() };
+    let error = disk.open_storage(OWN).enter(1, &committed).unwrap_err();
+    assert!(error.to_string().contains(OUTDATED), "{error}");
+    assert_eq!(disk.open_storage(OWN).identity.joined_cluster(), None);
+}
+
+#[test]
+fn member_stops_when_the_cluster_needs_a_newer_release() {
+    let mut node = <Node>::scripted(SECOND);
+    let entries = [membership_entry(needing((99, 0)).to_bytes())].into();
+    node.receive(Body::AppendEntries(AppendEntries { entries, ..empty_append() }));
+    assert_stopped_without_repair(&node, OUTDATED);
+}
+
+#[test]
+fn library_state_is_corrupt_only_if_its_checksum_is_invalid() {
+    let base = SnapshotMeta { position: LogId::new(1, 1), ..initial_snapshot_meta(1, 3) };
+    let error = |bytes: Vec<u8>| {
+        let store =
+            Store { committed: (base.position, LibraryState(bytes.into())), ..Store::default() };
+        persisted_meta(&store, &base).unwrap_err()
+    };
+    let intact = library_state(&base, &Sessions::default()).0;
+    for at in 0..intact.len() {
+        let mut changed = intact.to_vec();
+        changed[at] ^= 1;
+        assert!(error(changed).corruption().is_some(), "byte {at}");
+        assert!(error(vec![0; at]).corruption().is_some(), "{at} zeros");
+    }
+    let newer = error([UNDECODABLE, &crc32c::crc32c(UNDECODABLE).to_le_bytes()].concat());
+    assert_eq!(newer.corruption(), None);
+    assert!(newer.to_string().contains(UNKNOWN_FORMAT), "{newer}");
+}
+
+/// Otherwise, a member that has lost its data directory could bootstrap a second cluster.
+#[test]
+fn undecodable_member_file_is_not_treated_as_missing() {
+    let disk = TestDisk::default();
+    let repairer = disk.repairer();
+    let identity = Identity { cluster: 1, replica: id(0), directory_id: 1 };
+    let file = MemberFile::new(identity, initial_snapshot_meta(1, 3).membership);
+    disk.create_dir(&repairer.dir).unwrap();
+    assert!(repairer.write_member_file(&file).is_empty());
+    disk.remove(&repairer.dir.join("members")).unwrap();
+
+    let path = repairer.member_file_path().unwrap();
+    let header: &[u8] = b"Little Raft member file, format 99.\n";
+    let checksum = crc32c::crc32c(UNDECODABLE).to_le_bytes();
+    disk.replace_file(&path, &[header, &checksum, UNDECODABLE].concat()).unwrap();
+    let error = repairer.member_file().unwrap_err();
+    assert!(error.to_string().contains(UNKNOWN_FORMAT), "{error}");
+}
