@@ -148,7 +148,7 @@ fn parameters_round_trip() {
     let json = r#"[{"sql": "SELECT ?, ?, ?, ?, ?", "params": [null, -1, 0.5, "é", [0, 255]]}]"#;
     let request: Vec<Statement> = serde_json::from_str(json).unwrap();
     let encoding = Database::COMMAND_ENCODING;
-    let decoded = (encoding.decode)(&(encoding.encode)(&request).unwrap()).unwrap();
+    let decoded = encoding.decode(&encoding.encode(&request).unwrap()).unwrap();
     let fixture = Fixture::new();
     let outputs = fixture.database.view().unwrap().query(&decoded).unwrap();
     let json = serde_json::to_string(&outputs.unwrap()).unwrap();

@@ -70,7 +70,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Reads the state machine once this replica has applied `index`, without contacting the
-    /// leader. Pass the [index](crate::request::Committed::index) of a write to get
+    /// leader. Pass the [index](crate::request::Applied::index) of a write to get
     /// read-your-writes consistency on any replica.
     ///
     /// ```
@@ -172,39 +172,12 @@ impl<M: RawStateMachine> Replica<M> {
         self.handle.requests.watch(f)
     }
 
-    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method,
-    /// bypassing the log. Use it for data that only the leader has, and that may be lost in a
-    /// failover.
+    /// Sends a query to the leader's [`handle_query`](RawStateMachine::handle_query) method, which
+    /// only the raw trait has, and bypasses the log. Use it for data that only the leader has, and
+    /// that may be lost in a failover. The answer of a plain `StateMachine` is always empty.
     ///
     /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
     /// again after a failover, so the state machine may receive it more than once.
-    ///
-    /// ```
-    /// # use littleraft::transport::MemoryCluster;
-    /// # use littleraft::disk::MemoryDisk;
-    /// use littleraft::raw::{Bytes, LeaderQuery};
-    /// use littleraft::{Context, Replica, StateMachine};
-    ///
-    /// #[derive(Clone, serde::Serialize, serde::Deserialize)]
-    /// struct Terms;
-    ///
-    /// impl StateMachine for Terms {
-    /// #   type Command = ();
-    /// #   type Response = ();
-    /// #   fn apply(&mut self, (): (), _: &Context) {}
-    ///     // ...
-    ///     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-    ///         format!("term {}", query.term).into()
-    ///     }
-    /// }
-    ///
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = Replica::builder(1).members([(1, "")]).disk(MemoryDisk::new())
-    /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
-    /// assert_eq!(replica.query_leader("which term?").wait()?, "term 1");
-    /// # Ok(())
-    /// # }
-    /// ```
     ///
     /// # Errors
     /// Returns an error if the query exceeds 16 KiB, if the answer does not fit into a message

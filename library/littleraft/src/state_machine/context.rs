@@ -7,7 +7,7 @@ use littleraft_core::{ClusterTime, LogId};
 use crate::runtime::time::to_system_time;
 
 /// Describes the log entry that is being applied. It is identical on every replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Context {
     /// The entry's index in the log.

@@ -120,7 +120,10 @@ pub trait RawStateMachine: Sized + Send + 'static {
         None
     }
 
-    /// Answers a leader query, which bypasses the log.
+    /// Answers a leader query (`Replica::query_leader`), which bypasses the log.
+    ///
+    /// Only the leader is queried, so the answer may depend on data that is not replicated. A
+    /// panic fails only the query.
     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         let _ = query;
         Bytes::new()
@@ -219,13 +222,13 @@ pub enum InMemory {}
 #[derive(Debug)]
 pub enum Durable {}
 
-/// A kind of state machine: [`InMemory`] or [`Durable`]. Don't implement this trait.
+/// A kind of state machine: [`InMemory`] or [`Durable`]. This trait is sealed.
 // The library uses all kinds through these methods, whose defaults are for `InMemory`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid `Kind` for `{M}`",
     note = "use `InMemory`, or use `Durable` and implement `DurableStateMachine` for `{M}`"
 )]
-pub trait Kind<M: RawStateMachine> {
+pub trait Kind<M: RawStateMachine>: Sealed<M> {
     /// Whether the state machine is only a placeholder, because the replica is a witness.
     #[doc(hidden)]
     const IS_WITNESS: bool = false;
@@ -281,6 +284,12 @@ pub trait Kind<M: RawStateMachine> {
         None
     }
 }
+
+/// Prevents applications from implementing [`Kind`], so that it can get more methods.
+pub trait Sealed<M> {}
+
+impl<M> Sealed<M> for InMemory {}
+impl<M: DurableStateMachine> Sealed<M> for Durable {}
 
 impl<M: RawStateMachine> Kind<M> for InMemory {}
 

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use super::context::Context;
 use super::encoding::Encoding;
-use super::raw::{Kind, RawStateMachine};
+use super::raw::{Kind, RawStateMachine, Sealed};
 
 /// The placeholder state machine of a witness, which is a replica that votes but stores no state.
 ///
@@ -59,7 +59,7 @@ impl RawStateMachine for Witness {
     type Snapshot = Vec<u8>;
 
     const COMMAND_ENCODING: Encoding<Infallible> =
-        Encoding { encode: |never| match *never {}, decode: |_| Err(no_state()) };
+        Encoding::new(|never| match *never {}, |_| Err(no_state()));
 
     fn apply(&mut self, never: Infallible, _: &Context) -> io::Result<Infallible> {
         match never {}
@@ -73,6 +73,8 @@ impl RawStateMachine for Witness {
         Err(no_state())
     }
 }
+
+impl Sealed<Self> for Witness {}
 
 impl Kind<Self> for Witness {
     const IS_WITNESS: bool = true;

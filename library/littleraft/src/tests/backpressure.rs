@@ -9,14 +9,14 @@ use super::fixture::{Cluster, FOREVER, Node, Operation, REQUEST_TIMEOUT, SECOND,
 use crate::Pending;
 use crate::error::{ProposeError, ReadError, Unavailable};
 use crate::raw::RawStateMachine;
-use crate::request::{Committed, ProposeOptions};
+use crate::request::{Applied, ProposeOptions};
 use crate::runtime::host::TaskKind;
 
 /// The time per entry of a slow state machine, and the resulting entries per second.
 const COST: Duration = Duration::from_millis(5);
 const CAPACITY: usize = 200;
 
-type Proposal<R = usize> = Pending<Committed<R>, ProposeError>;
+type Proposal<R = usize> = Pending<Applied<R>, ProposeError>;
 
 /// A state machine that accepts an empty command.
 trait Machine: RawStateMachine<Command: Default> + Clone + Default {}

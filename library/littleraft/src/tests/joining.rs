@@ -13,7 +13,7 @@ use super::fixture::{
 use crate::config::addresses::token_hash;
 use crate::error::{ProposeError, Rejected, Unavailable, UnknownCause};
 use crate::replica::options::ProposeOptions;
-use crate::request::Committed;
+use crate::request::Applied;
 use crate::runtime::host::TaskKind;
 use crate::{Builder, Pending, Replica};
 
@@ -34,7 +34,7 @@ fn start(builder: Builder<Journal>) -> Node {
     )
 }
 
-fn propose(node: &Node, seconds: Option<u64>) -> Pending<Committed<usize>, ProposeError> {
+fn propose(node: &Node, seconds: Option<u64>) -> Pending<Applied<usize>, ProposeError> {
     let options =
         ProposeOptions { timeout: seconds.map(Duration::from_secs), ..ProposeOptions::new() };
     node.replica.propose_with(String::new(), options)

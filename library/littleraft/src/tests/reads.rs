@@ -140,3 +140,11 @@ fn oversized_answer_to_a_query_is_reported() {
         assert!(matches!(&error, ReadError::Invalid(text) if text.contains("16777216")), "{error}");
     }
 }
+
+#[test]
+fn panic_in_a_query_fails_only_that_query() {
+    let (mut cluster, _, follower) = Cluster::start();
+    let answers = ["panic", "1"]
+        .map(|query| cluster.wait(cluster.nodes[follower].replica.query_leader(query)));
+    assert_eq!(answers, [Err(ReadError::Panicked), Ok(vec![0].into())]);
+}

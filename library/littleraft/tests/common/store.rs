@@ -56,7 +56,7 @@ impl Store {
     pub fn open(dir: &Path, mode: Mode) -> io::Result<Self> {
         let file = dir.join("record");
         let current = match fs::read(&file) {
-            Ok(bytes) => (Encoding::MESSAGE_PACK.decode)(&bytes.into())?,
+            Ok(bytes) => Encoding::MESSAGE_PACK.decode(&bytes.into())?,
             Err(error) if error.kind() == ErrorKind::NotFound => Record::default(),
             Err(error) => return Err(error),
         };
@@ -74,7 +74,7 @@ impl Store {
 
     pub fn write(&mut self) -> io::Result<()> {
         self.stored = Arc::new(self.current.clone());
-        fs::write(&self.file, (Encoding::MESSAGE_PACK.encode)(&self.current)?)
+        fs::write(&self.file, Encoding::MESSAGE_PACK.encode(&self.current)?)
     }
 
     pub fn view(&self) -> io::Result<Arc<Record>> {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, StopReason};
 use littleraft::internal::{DigestCommand, ReplicatedState, Sessions};
-use littleraft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
+use littleraft::raw::{self, Bytes, Encoding, LibraryState, LogId, Snapshot};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_core::{Codec, Entry, EntryKind, SnapshotMeta};
@@ -55,10 +55,6 @@ impl StateMachine for App {
         assert!(matches!(self.timer.take(), Some((_, false))), "injected panic");
     }
 
-    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-        query.query.slice(..1)
-    }
-
     fn digest(&self) -> Option<u64> {
         panic!("injected panic")
     }
@@ -89,7 +85,7 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
     let builder = builder(&hosts)
         .config(test_config(|config| config.digest_interval = Duration::from_millis(20)));
     let replica = builder.start(App::default).unwrap();
-    assert_eq!(wait(replica.query_leader("")), Err(ReadError::Panicked));
+    assert_eq!(wait(replica.read(|_| panic!("injected panic"))), Err::<(), _>(ReadError::Panicked));
 
     // Only digest entries advance the index.
     let applied = replica.status().applied;
@@ -98,7 +94,7 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
         false
     });
     assert!(matches!(wait(condition), Err(StopReason::Panic(_))));
-    assert_eq!(wait(replica.query_leader("x")), Ok("x".into()));
+    assert_eq!(wait(replica.read(|_| ())), Ok(()));
     assert_eq!(wait(replica.stop()), Ok(()));
 }
 

@@ -38,8 +38,7 @@ impl<T: Value> StateMachine for Cell<T> {
 /// state into which the snapshot is restored.
 fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
     let encodings = [Cell::<T>::COMMAND_ENCODING, Cell::<T>::RESPONSE_ENCODING.unwrap()];
-    let [command, response] =
-        encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
+    let [command, response] = encodings.map(|encoding| encoding.decode(&encoding.encode(value)?));
     let state = || {
         let mut bytes = Vec::new();
         let mut restored = Cell(blank);
@@ -252,8 +251,8 @@ fn values_up_to_the_depth_limits_fit_on_the_stack() {
 fn deeply_nested_input_does_not_overflow_the_stack() {
     with_default_stack(|| {
         let nested = |level: &[u8]| Bytes::from(level.repeat(100_000));
-        let chain = (Cell::<Chain>::COMMAND_ENCODING.decode)(&nested(b"\x81\xa4Link"));
-        let tagged = (Cell::<TaggedChain>::COMMAND_ENCODING.decode)(&nested(b"\x91"));
+        let chain = Cell::<Chain>::COMMAND_ENCODING.decode(&nested(b"\x81\xa4Link"));
+        let tagged = Cell::<TaggedChain>::COMMAND_ENCODING.decode(&nested(b"\x91"));
         for error in [chain.unwrap_err(), tagged.unwrap_err()] {
             assert_eq!(error.to_string(), "depth limit exceeded");
         }

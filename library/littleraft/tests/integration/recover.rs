@@ -339,7 +339,7 @@ fn recovery_does_not_repeat_commands_that_the_store_has_stored() {
     store.current.library = committed.library;
     store.write().unwrap();
 
-    let first_command = (Encoding::MESSAGE_PACK.encode)(&500_u64).unwrap();
+    let first_command = Encoding::MESSAGE_PACK.encode(&500_u64).unwrap();
     let recovery = accept().machine(&store).first_command(first_command);
     recover_cluster(hosts.data(1), &recovery).unwrap();
     hosts.wipe(2);

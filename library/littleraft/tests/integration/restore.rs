@@ -22,7 +22,7 @@ const RESTORED: u64 = 1_001;
 fn restore(hosts: &Hosts, id: u64, count: u64, backup: &str) -> u64 {
     let restoration = Restoration::new(id, hosts.members(count), backup)
         .cluster_token(TOKEN)
-        .first_command((Encoding::MESSAGE_PACK.encode)(&1_u64).unwrap());
+        .first_command(Encoding::MESSAGE_PACK.encode(&1_u64).unwrap());
     let cluster = restore_cluster(hosts.data(id), &restoration).unwrap();
     let mut store = hosts.open_store(id, Mode::PerCommand);
     store.current.total = RESTORED - 1;

@@ -81,7 +81,7 @@ where
             step.compare_states(requirement, &one, machine)?;
         }
         if let Some(encoding) = M::RESPONSE_ENCODING {
-            let decoded = (encoding.encode)(&response).and_then(|bytes| (encoding.decode)(&bytes));
+            let decoded = encoding.encode(&response).and_then(|bytes| encoding.decode(&bytes));
             let decoded = decoded.map_err(|error| step.violation(RESPONSES, error))?;
             step.compare(RESPONSES, "responses", &response, &decoded)?;
         }
@@ -200,7 +200,8 @@ impl Step {
     fn new<M: RawStateMachine>(number: usize, command: &M::Command) -> Result<Self, Violation> {
         let index = number as u64 + 1;
         let context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
-        let command = (M::COMMAND_ENCODING.encode)(command)
+        let command = M::COMMAND_ENCODING
+            .encode(command)
             .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;
         Ok(Self { number, command, context })
     }
@@ -220,7 +221,7 @@ impl Step {
         machine: &mut M,
         requirement: &'static str,
     ) -> Result<M::Response, Violation> {
-        let command = (M::COMMAND_ENCODING.decode)(&self.command);
+        let command = M::COMMAND_ENCODING.decode(&self.command);
         command
             .and_then(|command| machine.apply(command, &self.context))
             .map_err(|error| self.violation(requirement, error))

@@ -54,7 +54,7 @@ pub(super) fn comparer<M: RawStateMachine>(
         let comparison = Comparison { values: &values, host, at, machine_type: TypeId::of::<M>() };
         if let Some(response) = response.and_then(<dyn Any>::downcast_ref)
             && let Some(encoding) = M::RESPONSE_ENCODING
-            && let Ok(bytes) = (encoding.encode)(response)
+            && let Ok(bytes) = encoding.encode(response)
         {
             comparison.assert_equal("encoded responses", Response::new(&bytes));
         }

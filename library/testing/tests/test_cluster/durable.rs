@@ -29,7 +29,7 @@ struct Store {
 impl Store {
     fn open(disk: Arc<dyn Disk>, is_atomic: bool) -> Self {
         let file = disk.read_file("/store/file".as_ref(), usize::MAX).ok();
-        let decode = |file: Vec<u8>| (Encoding::MESSAGE_PACK.decode)(&file.into()).unwrap();
+        let decode = |file: Vec<u8>| Encoding::MESSAGE_PACK.decode(&file.into()).unwrap();
         let (total, (index, term), library): Stored = file.map(decode).unwrap_or_default();
         let committed = (LogId::new(index, term), LibraryState(library.into()));
         Self { total, committed, disk, is_atomic }
@@ -37,7 +37,7 @@ impl Store {
 
     fn write(&self, position: LogId, library: &LibraryState) -> io::Result<()> {
         let stored: Stored = (self.total, (position.index, position.term), library.0.to_vec());
-        self.disk.replace_file("/store/file".as_ref(), &(Encoding::MESSAGE_PACK.encode)(&stored)?)
+        self.disk.replace_file("/store/file".as_ref(), &Encoding::MESSAGE_PACK.encode(&stored)?)
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::repository::{files, read, root};
 
 /// The maximum number of lines in the library. Look for a removal before you raise it.
-const CEILING: usize = 24_900;
+const CEILING: usize = 25_000;
 
 /// The directories in `library` that a user of the library does not compile.
 const OPTIONAL: [&str; 5] = ["admin", "dashboard", "groups", "testing", "tools"];

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::raw::{Bytes, RawStateMachine};
-use littleraft::request::{Committed, ProposeOptions, RequestId, Session};
+use littleraft::request::{Applied, ProposeOptions, RequestId, Session};
 use littleraft::{Pending, Replica};
 use littleraft_core::Codec;
 use littleraft_testing::internal::random::Random;
@@ -50,12 +50,12 @@ pub(crate) enum Operation<M: RawStateMachine> {
         tag: u64,
         /// The only term in which the command may be applied.
         term: Option<u64>,
-        pending: Pending<Committed<M::Response>, ProposeError>,
+        pending: Pending<Applied<M::Response>, ProposeError>,
     },
     SessionCommand {
         request: SessionRequest,
         submission: Submission,
-        pending: Pending<Committed<M::Response>, ProposeError>,
+        pending: Pending<Applied<M::Response>, ProposeError>,
     },
     Register(Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
@@ -266,7 +266,7 @@ impl<M: Simulated> Clients<M> {
     fn check_result(&mut self, operation: Operation<M>) {
         match operation {
             Operation::Command { tag, term, pending } => match pending.wait() {
-                Ok(Committed { response, .. }) => {
+                Ok(Applied { response, .. }) => {
                     self.check_response(tag, &response);
                     self.check_term(tag, term);
                 }
@@ -323,11 +323,11 @@ impl<M: Simulated> Clients<M> {
         &mut self,
         request: SessionRequest,
         submission: Submission,
-        result: Result<Committed<M::Response>, ProposeError>,
+        result: Result<Applied<M::Response>, ProposeError>,
     ) {
         let is_duplicate = self.acknowledged.contains_key(&request.tag);
         match result {
-            Ok(Committed { response, .. }) => {
+            Ok(Applied { response, .. }) => {
                 self.check_response(request.tag, &response);
                 self.acknowledge(request);
             }

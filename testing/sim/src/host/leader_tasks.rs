@@ -6,7 +6,7 @@ use std::sync::Arc;
 use littleraft::Pending;
 use littleraft::error::{ProposeError, ReadError};
 use littleraft::raw::RawStateMachine;
-use littleraft::request::Committed;
+use littleraft::request::Applied;
 
 /// The background tasks of one leader in one term. All times are cluster time, in nanoseconds since
 /// the Unix epoch.
@@ -33,7 +33,7 @@ pub(crate) struct RunningTasks<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,
     tasks: Option<Box<dyn LeaderTasks>>,
-    proposals: Vec<(u64, Pending<Committed<M::Response>, ProposeError>)>,
+    proposals: Vec<(u64, Pending<Applied<M::Response>, ProposeError>)>,
 }
 
 impl<M: RawStateMachine> RunningTasks<M> {
@@ -54,7 +54,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
     pub(crate) fn record_proposal(
         &mut self,
         number: u64,
-        pending: Pending<Committed<M::Response>, ProposeError>,
+        pending: Pending<Applied<M::Response>, ProposeError>,
     ) {
         self.proposals.push((number, pending));
     }

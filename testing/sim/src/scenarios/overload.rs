@@ -6,7 +6,7 @@ use std::time::Duration;
 use littleraft::Pending;
 use littleraft::error::ProposeError;
 use littleraft::internal::Work;
-use littleraft::request::{Committed, ProposeOptions};
+use littleraft::request::{Applied, ProposeOptions};
 
 use super::promotion::{has_vote, is_replaceable, restart_with_high_limits};
 use super::settle::leader_of_full_voters;
@@ -30,7 +30,7 @@ const SLOW_APPLY: u64 = 50 * MILLI;
 const HEAVY_TIMEOUT: Duration = Duration::from_secs(60);
 const LIGHT_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Write<R> = Pending<Committed<R>, ProposeError>;
+type Write<R> = Pending<Applied<R>, ProposeError>;
 
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     if !world.faults.allows(Fault::Overload) || world.faults.data_loss.is_some() {

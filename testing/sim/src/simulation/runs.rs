@@ -63,7 +63,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             make: Box::new(make),
             workload: Box::new(move |random| {
                 let encoded =
-                    (M::COMMAND_ENCODING.encode)(&workload(&mut WorkloadRng(random)).into());
+                    M::COMMAND_ENCODING.encode(&workload(&mut WorkloadRng(random)).into());
                 encoded.expect("command should be encodable").into()
             }),
             leader_tasks: None,

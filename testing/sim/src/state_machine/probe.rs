@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use littleraft::Context;
+use littleraft::internal::Sealed;
 use littleraft::raw::{
     Encoding, Kind, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager, fatal,
 };
@@ -110,7 +111,7 @@ impl<M: RawStateMachine> Probe<M> {
 
     /// Applies a command as the first entry of a log, without recording it.
     pub(crate) fn preload(&mut self, command: &[u8]) -> io::Result<()> {
-        let command = (M::COMMAND_ENCODING.decode)(&Bytes::copy_from_slice(command))?;
+        let command = M::COMMAND_ENCODING.decode(&Bytes::copy_from_slice(command))?;
         let context = Context::new(1, SystemTime::UNIX_EPOCH);
         self.machine().apply(command, &context).map(drop)
     }
@@ -153,8 +154,8 @@ impl<M: RawStateMachine> Probe<M> {
 
     fn is_cacheable(response: &M::Response) -> bool {
         M::RESPONSE_ENCODING.is_some_and(|encoding| {
-            (encoding.encode)(response).is_ok_and(|bytes| {
-                bytes.len() <= SMALL_RESPONSE_BYTES && (encoding.decode)(&bytes).is_ok()
+            encoding.encode(response).is_ok_and(|bytes| {
+                bytes.len() <= SMALL_RESPONSE_BYTES && encoding.decode(&bytes).is_ok()
             })
         })
     }
@@ -196,7 +197,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         let length = command.get_u32_le();
         command.truncate(length as usize);
         if tag == FOREIGN_TAG {
-            let command = (M::COMMAND_ENCODING.decode)(&command)?;
+            let command = M::COMMAND_ENCODING.decode(&command)?;
             return self.machine().apply(command, context).map_err(permanent);
         }
         self.inject_error(index, tag)?;
@@ -206,7 +207,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         }
         let response = self
             .machine()
-            .apply((M::COMMAND_ENCODING.decode)(&command)?, context)
+            .apply(M::COMMAND_ENCODING.decode(&command)?, context)
             .map_err(permanent)?;
         let applied = Applied {
             term,
@@ -267,6 +268,8 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         self.shared.digest()
     }
 }
+
+impl<M: Simulated> Sealed<Self> for Probe<M> {}
 
 impl<M: Simulated> Kind<Self> for Probe<M> {
     fn commit(probe: &mut Self, upto: LogId, library: &LibraryState) -> io::Result<()> {

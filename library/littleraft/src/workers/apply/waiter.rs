@@ -12,7 +12,7 @@ pub(crate) enum Waiter<R> {
     /// Waits for a command's response.
     Response(Responder<R, ProposeError>),
     /// Waits for a command's response and its index.
-    Committed(Responder<Committed<R>, ProposeError>),
+    Applied(Responder<Applied<R>, ProposeError>),
     /// Waits for a new session.
     Session(Responder<Session, ProposeError>),
     /// Has timed out.
@@ -36,8 +36,8 @@ impl<R> Waiter<R> {
             (Self::Response(responder), Ok(Outcome::Response(response))) => {
                 responder.send(Ok(response))
             }
-            (Self::Committed(responder), Ok(Outcome::Response(response))) => {
-                responder.send(Ok(Committed { response, index }));
+            (Self::Applied(responder), Ok(Outcome::Response(response))) => {
+                responder.send(Ok(Applied { response, index }));
             }
             (Self::Session(responder), Ok(Outcome::Session(id))) => {
                 responder.send(Ok(Session::registered(id)))
@@ -51,7 +51,7 @@ impl<R> Waiter<R> {
     pub(crate) fn fail(self, error: ProposeError) {
         match self {
             Self::Response(responder) => responder.send(Err(error)),
-            Self::Committed(responder) => responder.send(Err(error)),
+            Self::Applied(responder) => responder.send(Err(error)),
             Self::Session(responder) => responder.send(Err(error)),
             Self::Expired => {}
         }
@@ -61,7 +61,7 @@ impl<R> Waiter<R> {
 /// The result of an applied command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
-pub struct Committed<R> {
+pub struct Applied<R> {
     /// The response of the state machine.
     pub response: R,
     /// The log index of the command. Pass it to `Replica::read_at_least` to read this write on

@@ -48,8 +48,8 @@ enum Adjacent<T> {
 }
 
 fn decodes<T: Serialize + DeserializeOwned>(value: impl Serialize + DeserializeOwned) -> bool {
-    let bytes = (Encoding::MESSAGE_PACK.encode)(&value).unwrap();
-    (Encoding::<T>::MESSAGE_PACK.decode)(&bytes).is_ok()
+    let bytes = Encoding::MESSAGE_PACK.encode(&value).unwrap();
+    Encoding::<T>::MESSAGE_PACK.decode(&bytes).is_ok()
 }
 
 #[test]
