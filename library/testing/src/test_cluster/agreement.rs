@@ -87,14 +87,19 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Returns whether each host that the group lists has opened it, which takes a while after a
     /// wipe. Hosts without groups have always done so.
     fn are_members_open(&self) -> bool {
-        let ids = self.ids();
-        let statuses = ids.iter().filter_map(|id| self.status(*id));
-        let Some(newest) = statuses.max_by_key(|status| status.members_version) else {
-            return true;
-        };
-        let mut listed =
-            ids.iter().filter(|id| newest.members.iter().any(|member| member.id.0 == **id));
-        listed.all(|id| self.hosts.get(*id).groups.is_none() || self.status(*id).is_some())
+        let mut listed = self.ids().into_iter().filter(|id| self.is_listed(*id));
+        listed.all(|id| !self.has_groups(id) || self.status(id).is_some())
+    }
+
+    fn has_groups(&self, id: u64) -> bool {
+        self.hosts.get(id).groups.is_some()
+    }
+
+    /// Returns whether the newest membership lists a replica.
+    fn is_listed(&self, id: u64) -> bool {
+        let statuses = self.ids().into_iter().filter_map(|id| self.status(id));
+        let newest = statuses.max_by_key(|status| status.members_version);
+        newest.is_some_and(|newest| newest.members.iter().any(|member| member.id.0 == id))
     }
 
     /// Returns the replicas that must have the state.
@@ -105,6 +110,10 @@ impl<M: RawStateMachine> TestCluster<M> {
                 Some(StopReason::Removed) => {}
                 Some(reason) => panic!("replica {} has stopped: {reason}", status.id),
                 None if status.is_witness() => {}
+                // An empty host has opened the group, which removed it before it could join.
+                None if status.joining.is_some()
+                    && self.has_groups(status.id.0)
+                    && !self.is_listed(status.id.0) => {}
                 None => members.push(self.replica(status.id.0)),
             }
         }
