@@ -1,4 +1,4 @@
-//! What each host runs: the state machine of a shard, routing, and the management of its shards.
+//! The state machine of a shard, the routing of requests, and the management of shards.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -50,7 +50,7 @@
 //! | `transport` | The shared connections, and the detection of failed hosts. |
 //! | `runtime` | The shared threads and timers. |
 //! | `directory` | The files of a host. |
-//! | `limits` | What one group may use, and what all of them may use together. |
+//! | `limits` | The resource limits per group and per process. |
 //! | `options` | The settings. |
 //! | `error` | The errors. |
 
@@ -70,7 +70,7 @@ pub use self::error::Error;
 pub use self::groups::{Groups, HostStatus};
 pub use self::options::Options;
 
-/// What the test cluster replaces. These items may change in any release.
+/// The transport interface, for the test cluster. These items may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::transport::{Endpoint, Network};

@@ -1,4 +1,4 @@
-//! What one group may use, and what all of them may use together.
+//! The resource limits per group and per process.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -174,7 +174,7 @@ impl<M: RawStateMachine> Node<M> {
     }
 }
 
-/// What a host releases when its task ends, even though handles to it remain.
+/// The port and the directory lock, which are released when the host stops, even if handles remain.
 struct Resources {
     endpoint: Arc<Endpoint>,
     _lock: Box<dyn DiskLock>,

@@ -19,7 +19,7 @@ pub(crate) use self::balancer::Balancer;
 use self::latency::Latency;
 use crate::transport::{PeerStatus, Report};
 
-/// What the groups' events show about this host.
+/// The leaders and the latency of this host, derived from the events of its groups.
 #[derive(Default)]
 pub(crate) struct Leaders {
     /// The groups that this host leads.

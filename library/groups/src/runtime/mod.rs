@@ -26,8 +26,8 @@ use self::timers::Timers;
 
 const DISK_THREADS: usize = 32;
 /// The time with little progress after which each pool adds a thread.
-const APPLY_PATIENCE: Duration = Duration::from_millis(10);
-const DISK_PATIENCE: Duration = Duration::from_millis(100);
+const APPLY_GROWTH_DELAY: Duration = Duration::from_millis(10);
+const DISK_GROWTH_DELAY: Duration = Duration::from_millis(100);
 
 /// The threads. Each task owns a reference, so they end with the last task.
 pub(crate) struct Runtime {
@@ -48,8 +48,8 @@ impl Runtime {
             timers: Arc::default(),
         });
         runtime.pools().try_for_each(Pool::start)?;
-        runtime.apply.grow_after(APPLY_PATIENCE)?;
-        runtime.disk.grow_after(DISK_PATIENCE)?;
+        runtime.apply.grow_after(APPLY_GROWTH_DELAY)?;
+        runtime.disk.grow_after(DISK_GROWTH_DELAY)?;
         runtime.timers.start()?;
         Ok(runtime)
     }

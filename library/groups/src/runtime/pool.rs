@@ -1,8 +1,8 @@
 //! A pool of threads that poll tasks in the order in which they were woken.
 //!
 //! A task may block. If the threads are mostly blocked while tasks wait, the pool adds another, so
-//! that slow groups cannot stall the others. A general-purpose pool for blocking work would instead add a thread for every
-//! task of a burst, and a burst involves all groups.
+//! that slow groups cannot stall the others. A general-purpose pool for blocking work would
+//! instead add a thread for every task of a burst, and a burst involves all groups.
 
 use std::collections::VecDeque;
 use std::panic::catch_unwind;
@@ -58,12 +58,10 @@ impl Pool {
         self.add_thread(&mut self.state.lock())
     }
 
-    /// Adds a thread whenever tasks have waited for `patience`, and few of them have started.
-    pub(super) fn grow_after(self: &Arc<Self>, patience: Duration) -> io::Result<()> {
+    /// Adds a thread whenever tasks have waited for `delay`, and few of them have started.
+    pub(super) fn grow_after(self: &Arc<Self>, delay: Duration) -> io::Result<()> {
         let pool = self.clone();
-        thread::Builder::new()
-            .name("groups-watchdog".into())
-            .spawn(move || pool.watch(patience))?;
+        thread::Builder::new().name("groups-watchdog".into()).spawn(move || pool.watch(delay))?;
         Ok(())
     }
 
@@ -125,7 +123,7 @@ impl Pool {
         state.threads -= 1;
     }
 
-    fn watch(self: &Arc<Self>, patience: Duration) {
+    fn watch(self: &Arc<Self>, delay: Duration) {
         let mut state = self.state.lock();
         while !state.is_closed {
             if state.queue.is_empty() {
@@ -133,7 +131,7 @@ impl Pool {
             }
             let has_waited = !state.queue.is_empty();
             let polls = state.polls;
-            MutexGuard::unlocked(&mut state, || thread::sleep(patience));
+            MutexGuard::unlocked(&mut state, || thread::sleep(delay));
             if has_waited
                 && state.needs_thread(state.polls - polls)
                 && let Err(error) = self.add_thread(&mut state)

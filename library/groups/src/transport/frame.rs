@@ -34,7 +34,7 @@ pub(super) struct Beacon {
     pub(super) report: Report,
 }
 
-/// What a host publishes about itself.
+/// The status that a host sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Encode, Decode)]
 pub(crate) struct Report {
     /// The number of groups that it leads.

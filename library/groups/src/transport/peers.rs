@@ -28,7 +28,7 @@ const UNUSED_TICKS: u32 = 150;
 /// The time after which it no longer receives beacons, which its host has stopped expecting by then.
 const FORGOTTEN_TICKS: u32 = 2 * UNUSED_TICKS;
 
-/// What all groups must learn about the host at an address.
+/// A failure of the host at an address, which is reported to all groups.
 #[derive(Debug, PartialEq)]
 pub(super) struct Failure {
     pub(super) address: String,
@@ -68,8 +68,9 @@ struct Peer {
     is_down: bool,
     /// The last error of the connection, until it has been reported.
     error: Option<Reason>,
-    /// The ticks until the next report, and the number after that one.
+    /// The ticks until the next report.
     wait_ticks: u32,
+    /// The current interval between two reports.
     backoff_ticks: u32,
 }
 

@@ -240,10 +240,7 @@ impl Run {
             let group = groups.as_ref().map(|_| format!(" in group {group}"));
             format!("  {id}{} {state}", group.unwrap_or_default())
         };
-        replicas.iter().map(describe).collect::<Vec<_>>().join(
-            "
-",
-        )
+        replicas.iter().map(describe).collect::<Vec<_>>().join("\n")
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::time::sleep;
 use crate::{Host, Result, serve, start_each};
 
 const SNAPSHOT_ENTRIES: u64 = 50;
-/// So few that a host often needs snapshots after a kill or a pause.
+/// The number is small, so that a host often needs a snapshot after a kill or a pause.
 const RETAINED_ENTRIES: u64 = 5;
 /// The cause of the repair that follows a wipe.
 const WIPE_CAUSE: &str = "its data directory was empty";

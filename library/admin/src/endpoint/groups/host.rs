@@ -1,4 +1,4 @@
-//! What the routes of a host share.
+//! The shared state of the routes of a host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
