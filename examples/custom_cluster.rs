@@ -7,9 +7,9 @@ use std::time::Duration;
 use std::{error, io, thread};
 
 use common::Counter;
-use littleraft::Replica;
 use littleraft::disk::MemoryDisk;
-use littleraft::transport::{Cluster, Codec, Inbox, Message};
+use littleraft::transport::{Inbox, Message};
+use littleraft::{Cluster, Replica};
 
 struct Udp {
     socket: Arc<UdpSocket>,
@@ -34,7 +34,7 @@ impl Cluster for Udp {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         let is_dropped = fastrand::u8(..10) == 0;
         if !is_dropped {
             // A failed send is just another lost message, which the library retransmits.

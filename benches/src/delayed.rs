@@ -4,13 +4,14 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::Cluster;
+use littleraft::transport::{Inbox, Message};
 
 /// Delays each outgoing message by half of a round trip, without limiting the bandwidth.
 pub(crate) struct Delayed<C> {
     link: Arc<C>,
     one_way: Duration,
-    queue: Option<mpsc::Sender<(Instant, String, Box<Message>)>>,
+    queue: Option<mpsc::Sender<(Instant, String, Message)>>,
 }
 
 impl<C> Delayed<C> {
@@ -35,7 +36,7 @@ impl<C: Cluster> Cluster for Delayed<C> {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         let queue = self.queue.as_ref().expect("link should have started");
         queue.send((Instant::now(), address.into(), message)).expect("thread should be running");
     }

@@ -6,7 +6,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use littleraft::transport::{Cluster, Inbox, Message, TcpCluster};
+use littleraft::Cluster;
+use littleraft::transport::{Inbox, Message, TcpCluster};
 
 /// A transport that drops the messages from and to partitioned replicas.
 pub struct Partitionable {
@@ -28,7 +29,7 @@ impl Cluster for Partitionable {
         self.tcp.start(inbox)
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         let is_partitioned = |address| partition_file(&self.dir, address).exists();
         if !is_partitioned(&self.own_address) && !is_partitioned(address) {
             self.tcp.send(address, message);

@@ -8,8 +8,8 @@ use littleraft::config::{Config, Timing};
 use littleraft::disk::{Disk, DiskFile, MemoryDisk};
 use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event, RaftEvent};
-use littleraft::transport::{Cluster, Inbox, Message};
-use littleraft::{Context, Replica, StateMachine};
+use littleraft::transport::{Inbox, Message};
+use littleraft::{Cluster, Context, Replica, StateMachine};
 use littleraft_test_support::{free_address, until_some};
 use littleraft_testing::{App, Test};
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl Cluster for Service {
         self.http.start(inbox)
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         self.http.send(address, message);
     }
 

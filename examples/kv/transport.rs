@@ -9,9 +9,10 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::http::{Request, StatusCode};
+use bytes::{Buf, BufMut};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
-use littleraft::transport::{Codec, Inbox, Message, MessageClass};
+use littleraft::transport::{Inbox, Message, MessageClass};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -21,17 +22,33 @@ const QUEUED_MESSAGES_MAX: usize = 256;
 
 /// Returns the route that receives messages. Anyone who can reach it controls the cluster.
 pub fn routes(inbox: Inbox) -> axum::Router {
-    let deliver = axum::routing::post(|body: Bytes| async move {
-        let Ok(batch) = Vec::<Message>::from_bytes(body) else {
-            return StatusCode::BAD_REQUEST;
-        };
-        for message in batch {
+    let deliver = axum::routing::post(|mut body: Bytes| async move {
+        while !body.is_empty() {
+            let Some(message) = next_message(&mut body) else {
+                return StatusCode::BAD_REQUEST;
+            };
             inbox.deliver(message);
         }
         StatusCode::OK
     });
     let limit = DefaultBodyLimit::max((BATCH_MESSAGES_MAX + 1) * MESSAGE_BYTES_MAX);
     axum::Router::new().route("/raft", deliver.layer(limit))
+}
+
+/// A request has several messages, each after its length.
+fn encode_batch(batch: impl Iterator<Item = Message>) -> Vec<u8> {
+    let mut body = Vec::new();
+    for bytes in batch.map(|message| message.to_bytes()) {
+        body.put_u32(bytes.len() as u32);
+        body.put(bytes);
+    }
+    body
+}
+
+fn next_message(body: &mut Bytes) -> Option<Message> {
+    let length = body.try_get_u32().ok()? as usize;
+    let bytes = (length <= body.len()).then(|| body.split_to(length))?;
+    Message::from_bytes(bytes).ok()
 }
 
 #[derive(Default)]
@@ -42,13 +59,13 @@ pub struct Http {
     queues: Mutex<BTreeMap<(String, MessageClass), mpsc::Sender<Message>>>,
 }
 
-impl littleraft::transport::Cluster for Http {
+impl littleraft::Cluster for Http {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.started = Some((inbox, tokio::runtime::Handle::current()));
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         let (inbox, runtime) = self.started.as_ref().expect("transport should be started");
         let class = message.class();
         let mut queues = self.queues.lock().expect("not poisoned");
@@ -65,7 +82,7 @@ impl littleraft::transport::Cluster for Http {
             queue
         });
         // A full queue drops the message, which the library retransmits.
-        drop(queue.try_send(*message));
+        drop(queue.try_send(message));
     }
 
     fn max_message_bytes(&self) -> usize {
@@ -80,7 +97,7 @@ async fn send_batches(address: &str, mut queued: mpsc::Receiver<Message>, inbox:
     let client = Client::builder(TokioExecutor::new()).build(connector);
     let mut batch = Vec::new();
     while queued.recv_many(&mut batch, BATCH_MESSAGES_MAX).await > 0 {
-        let body = Body::from(std::mem::take(&mut batch).to_bytes());
+        let body = Body::from(encode_batch(batch.drain(..)));
         let post = async {
             let request = Request::post(format!("http://{address}/raft")).body(body)?;
             let response = timeout(Duration::from_secs(10), client.request(request)).await??;

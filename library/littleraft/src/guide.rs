@@ -26,7 +26,7 @@ guides! {
     recovery "recovery.md" "How to replace a disk, restore a backup and recover from quorum loss."
     on_disk "on-disk.md" "How to implement the traits in [`raw`](crate::raw) for a database."
     sharding "sharding.md" "How to run many groups in one process with `littleraft-groups`."
-    transport "transport.md" "How to implement [`Cluster`](crate::transport::Cluster)."
+    transport "transport.md" "How to implement [`Cluster`](crate::Cluster)."
     from_little_raft "from-little-raft.md" "For users of the original `little_raft` crate."
     from_openraft "from-openraft.md" "For users of openraft."
     from_raft_rs "from-raft-rs.md" "For users of raft-rs."

@@ -41,7 +41,7 @@
 //! |---|---|
 //! | [`StateMachine`](littleraft::StateMachine) | [`state_machine()`] |
 //! | [`DurableStateMachine`](littleraft::raw::DurableStateMachine) | [`durable_state_machine`] |
-//! | [`Cluster`](littleraft::transport::Cluster) | [`cluster()`] |
+//! | [`Cluster`](littleraft::Cluster) | [`cluster()`] |
 //!
 //! To read the source, start with `test_cluster/run.rs`.
 

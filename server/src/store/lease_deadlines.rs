@@ -12,11 +12,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use littleraft::raw::LeaderQuery;
+use littleraft::Context;
 use prost::Message;
 
 use super::{Reader, Store};
-use crate::command::Lease;
+use crate::command::{Lease, to_unix_nanos};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -157,20 +157,21 @@ fn replicated_ttl(lease: &Lease) -> i64 {
 impl Store {
     /// Answers a lease query. The caller guarantees that this replica is the leader in the query's
     /// term and has applied all previously committed entries.
-    pub(super) fn lease_times(&self, query: &LeaderQuery) -> Bytes {
+    pub(super) fn lease_times(&self, query: &[u8], context: &Context) -> Bytes {
         // The library has already confirmed this replica's leadership in the query's term. A
         // malformed query gets an empty response.
-        let request = LeaseQuery::decode(query.query.clone()).unwrap_or_default();
+        let request = LeaseQuery::decode(query).unwrap_or_default();
+        let now = to_unix_nanos(context.time);
         let mut state = self.shared().write();
         let leases = &mut state.leases;
-        leases.lead(query.term, query.time);
+        leases.lead(context.term, now);
         let times = request.ids.iter().map(|id| {
             let Some(lease) = leases.all().get(id).copied() else {
                 return LeaseTime::default();
             };
-            let time = leases.deadlines.time(&lease, query.time);
+            let time = leases.deadlines.time(&lease, now);
             if request.renew && !leases.deadlines.expiring.contains(id) {
-                leases.deadlines.start_ttl(&lease, query.time);
+                leases.deadlines.start_ttl(&lease, now);
             }
             time
         });

@@ -55,8 +55,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft::Context;
 use littleraft::raw::{
-    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
-    Stager,
+    Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
@@ -321,8 +320,8 @@ impl RawStateMachine for Store {
         self.begin_restore(snapshot)
     }
 
-    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-        self.lease_times(query)
+    fn handle_query(&self, query: &[u8], context: &Context) -> Bytes {
+        self.lease_times(query, context)
     }
 
     fn digest(&self) -> Option<u64> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::transport::Message;
+use littleraft_core::Message;
 use littleraft_testing::internal::executor::TaskId;
 
 /// A scheduled event.

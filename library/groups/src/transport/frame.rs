@@ -8,8 +8,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use littleraft::transport::{Codec, Message};
-use littleraft_core::{DecodeError, Instant};
+use littleraft_core::{Codec, DecodeError, Instant, Message};
 use minicbor::{Decode, Encode};
 
 const BEACON: u8 = 0;

@@ -15,8 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use littleraft::Cluster;
 use littleraft::internal::{Host, yield_now};
-use littleraft::transport::{Cluster, Codec, Inbox, Message, MessageClass};
+use littleraft::transport::{Inbox, Message, MessageClass};
 use littleraft_core::message::Body;
 use littleraft_core::{DecodeError, Instant};
 use parking_lot::{Mutex, RwLock};
@@ -185,12 +186,12 @@ impl Endpoint {
         match self.inboxes.read().get(&group) {
             Some(Some(inbox)) => inbox.deliver(message),
             Some(None) => {}
-            None => self.record_unknown(group, &message),
+            None => self.record_unknown(group, message.contents()),
         }
     }
 
     /// A replica pings only the members of its cluster, but a lagging one may have old members.
-    fn record_unknown(&self, group: u64, message: &Message) {
+    fn record_unknown(&self, group: u64, message: &littleraft_core::Message) {
         let mut unknown = self.unknown.lock();
         if matches!(&message.body, Body::Ping(ping) if ping.is_caught_up)
             && message.to.replica.0 == self.id
@@ -231,8 +232,8 @@ impl Cluster for Link {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
-        self.0.endpoint.outbox.push(address, self.0.group, &message);
+    fn send(&self, address: &str, message: Message) {
+        self.0.endpoint.outbox.push(address, self.0.group, message.contents());
     }
 
     fn max_message_bytes(&self) -> usize {

@@ -9,7 +9,8 @@ use std::mem;
 use std::task::{Poll, Waker};
 
 use bytes::BytesMut;
-use littleraft::transport::{Message, MessageClass};
+use littleraft::transport::MessageClass;
+use littleraft_core::Message;
 use parking_lot::Mutex;
 
 use super::frame;

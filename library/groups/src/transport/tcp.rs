@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft::transport::{Message, MessageClass};
+use littleraft::transport::MessageClass;
+use littleraft_core::Message;
 use littleraft_net::{Handler, Reason, Rejection, Side, Tcp};
 
 use super::outbox::FRAME_BYTES;

@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn queued_inputs_are_processed_before_timers() {
         let mut node = <Node>::scripted(SECOND);
-        node.replica.inbox().deliver(heartbeat());
+        node.replica.inbox().deliver(heartbeat().into());
         node.advance(node.time_to_deadline());
         assert_eq!(node.status().leader, Some(heartbeat().from.replica));
         assert!(!node.take_sent().iter().any(|body| matches!(body, Body::RequestVote(_))));

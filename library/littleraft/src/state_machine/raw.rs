@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use littleraft_core::{LeaderQuery, LogId};
+use littleraft_core::LogId;
 
 use super::context::Context;
 use super::encoding::Encoding;
@@ -124,8 +124,11 @@ pub trait RawStateMachine: Sized + Send + 'static {
     ///
     /// Only the leader is queried, so the answer may depend on data that is not replicated. A
     /// panic fails only the query.
-    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-        let _ = query;
+    ///
+    /// `context` has the leader's term, its current cluster time, and an index that the state has
+    /// reached. A quorum has confirmed the leadership after the query arrived.
+    fn handle_query(&self, query: &[u8], context: &Context) -> Bytes {
+        let _ = (query, context);
         Bytes::new()
     }
 }

@@ -150,7 +150,7 @@ fn run(values: &mut Values) -> Option<State> {
     let mut node = start(values);
     node.run();
     for _ in 0..80 {
-        node.replica.inbox().deliver(values.message());
+        node.replica.inbox().deliver(values.message().into());
         node.advance(values.pick([Duration::ZERO, SECOND / 20, SECOND / 2]));
     }
     node.tasks.kinds().contains(&TaskKind::Log).then(|| node.status().state)

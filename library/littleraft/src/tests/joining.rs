@@ -128,14 +128,15 @@ fn joiner_waits_until_a_sole_member_has_recorded_its_token() {
         may_add: true,
         initial_members: Vec::new(),
     };
-    node.replica.inbox().deliver(Message {
+    let message = Message {
         cluster: Message::NO_CLUSTER,
         from: MemberId::new(2, 2),
         to: MemberId::new(0, 0),
         process: 1,
         term: 0,
         body: Body::Join(request.into()),
-    });
+    };
+    node.replica.inbox().deliver(message.into());
     node.run();
     let (_, message) = node.sent.try_recv().unwrap();
     let Body::JoinReply(reply) = message.body else {

@@ -175,7 +175,7 @@ fn incoming_messages_are_limited_in_bytes_until_they_are_processed() {
         for _ in 0..100 {
             let body = body(Bytes::from_owner(mebibyte.clone()));
             // The replica discards a message from another cluster when it processes it.
-            node.replica.inbox().deliver(Message { cluster: 2, body, ..heartbeat() });
+            node.replica.inbox().deliver(Message { cluster: 2, body, ..heartbeat() }.into());
         }
         assert_eq!(Arc::strong_count(&mebibyte) - 1, 64);
         node.run();

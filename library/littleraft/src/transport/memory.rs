@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use littleraft_core::{Message, ReplicaId};
+use littleraft_core::ReplicaId;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
-use super::Cluster;
+use super::cluster::Cluster;
 use super::inbox::Inbox;
+use super::message::Message;
 
 /// An in-process transport that passes each message directly to its recipient.
 ///
@@ -88,7 +89,7 @@ impl Cluster for MemoryLink {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         let links = self.hub.links.read();
         let mut inboxes = links.inboxes.values();
         if let Some((to, inbox)) = inboxes.find(|(_, inbox)| inbox.address() == address)

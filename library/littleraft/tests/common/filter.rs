@@ -2,7 +2,8 @@
 
 use std::io;
 
-use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::Cluster;
+use littleraft::transport::{Inbox, Message};
 use littleraft_core::message::Body;
 
 /// Sends only the messages that `accepts` returns `true` for.
@@ -22,8 +23,8 @@ impl<C: Cluster> Cluster for Filter<C> {
         self.link.start(inbox)
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
-        if (self.accepts)(&message.body) {
+    fn send(&self, address: &str, message: Message) {
+        if (self.accepts)(&message.contents().body) {
             self.link.send(address, message);
         }
     }

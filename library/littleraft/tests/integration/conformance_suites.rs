@@ -5,9 +5,9 @@ use std::cell::Cell;
 use std::io::{self, Read};
 use std::rc::Rc;
 
-use littleraft::Context;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
+use littleraft::transport::{Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
+use littleraft::{Cluster, Context};
 use littleraft_testing::Violation;
 
 use crate::common::{Journal, members};
@@ -47,14 +47,14 @@ fn assert_detected(checked: Result<(), Violation>, requirement: &str, found: &st
 /// A link that passes each message through a function, which may drop it.
 struct FaultyLink<C> {
     link: C,
-    fault: fn(Box<Message>) -> Option<Box<Message>>,
+    fault: fn(Message) -> Option<Message>,
 }
 
 impl<C: Cluster> Cluster for FaultyLink<C> {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.link.start(inbox)
     }
-    fn send(&self, to: &str, message: Box<Message>) {
+    fn send(&self, to: &str, message: Message) {
         if let Some(message) = (self.fault)(message) {
             self.link.send(to, message);
         }
@@ -67,7 +67,9 @@ impl<C: Cluster> Cluster for FaultyLink<C> {
 #[test]
 fn transport_that_alters_messages_is_detected() {
     let hub = MemoryCluster::new();
-    let alter = |message: Box<Message>| Some(Box::new(Message { term: 9, ..*message }));
+    let alter = |message: Message| {
+        Some(littleraft_core::Message { term: 9, ..message.into_contents() }.into())
+    };
     let checked = littleraft_testing::cluster(["one", "two", "three"], |id| FaultyLink {
         link: hub.link(id),
         fault: alter,
@@ -78,8 +80,7 @@ fn transport_that_alters_messages_is_detected() {
 #[test]
 fn transport_that_drops_snapshots_is_detected() {
     let hub = MemoryCluster::new();
-    let filter =
-        |message: Box<Message>| (message.class() != MessageClass::Snapshot).then_some(message);
+    let filter = |message: Message| (message.class() != MessageClass::Snapshot).then_some(message);
     let checked = littleraft_testing::cluster(["one", "two", "three"], |id| FaultyLink {
         link: hub.link(id),
         fault: filter,

@@ -16,9 +16,10 @@ use littleraft::config::Timing;
 use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId};
-use littleraft::transport::{Codec, MemoryCluster, Message};
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context};
 use littleraft_core::message::Body;
+use littleraft_core::{Codec, Message};
 use littleraft_test_support::Watchdog;
 use tempfile::TempDir;
 

@@ -7,10 +7,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use littleraft::Cluster;
 use littleraft::membership::MemberId;
 use littleraft::raw::Bytes;
-use littleraft::transport::{Cluster, Codec, Inbox, MemoryCluster, Message};
+use littleraft::transport::{self, Inbox, MemoryCluster};
 use littleraft_core::message::Body;
+use littleraft_core::{Codec, Message};
 use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
@@ -132,7 +134,8 @@ impl<C: Cluster> Cluster for MixedVersions<C> {
         self.link.start(inbox)
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: transport::Message) {
+        let message = message.into_contents();
         let received = if message.from.replica == NEWER.into() {
             Message::from_bytes(encode_as_next_version(&message))
         } else if address == NEWER.to_string() {

@@ -57,7 +57,7 @@ fn any_replica_can_query_the_leader() {
     let term = cluster.at(leader).status().term;
     for sender in [leader, follower] {
         let answer = wait(cluster.at(sender).query_leader("who leads"));
-        assert_eq!(answer, Ok(format!("{sender} asks who leads in term {term}").into()));
+        assert_eq!(answer, Ok(format!("who leads in term {term}").into()));
     }
     let bytes = (16 << 10) + 1;
     let max_bytes = 16 << 10;

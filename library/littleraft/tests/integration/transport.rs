@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use littleraft::Replica;
 use littleraft::error::{StopReason, TransferError};
 use littleraft::membership::MemberId;
-use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::transport::{Inbox, Message};
+use littleraft::{Cluster, Replica};
 use littleraft_core::message::Body;
 use parking_lot::Mutex;
 
@@ -34,7 +34,7 @@ impl Cluster for SharedPort {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         let inbox = self.0.lock().get(address).cloned();
         if let Some(inbox) = inbox {
             inbox.deliver(message);
@@ -62,14 +62,15 @@ fn application_delivers_to_the_inbox_even_after_a_stop() {
 
     let inbox = third.inbox();
     let peer = hosts.address(1);
-    inbox.deliver(Message {
+    let message = littleraft_core::Message {
         cluster: third.status().cluster_id.unwrap(),
         from: MemberId::new(1, 1),
         to: MemberId::new(3, 3),
         process: 1,
         term: 1,
         body: Body::TimeoutNow,
-    });
+    };
+    inbox.deliver(message.into());
     inbox.unreachable(peer, "a test");
     inbox.crashed(peer);
     inbox.rejected(peer, "a test");
@@ -127,8 +128,8 @@ impl<C: Cluster> Cluster for SmallMessages<C> {
         self.0.start(inbox)
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
-        self.1.fetch_max(message.bytes(), Ordering::SeqCst);
+    fn send(&self, address: &str, message: Message) {
+        self.1.fetch_max(message.size(), Ordering::SeqCst);
         self.0.send(address, message);
     }
 

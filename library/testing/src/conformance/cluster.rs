@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use littleraft::internal::channel_inbox;
 use littleraft::raw::Bytes;
-use littleraft::transport::Cluster;
+use littleraft::{Cluster, transport};
 use littleraft_core::message::{Body, Forward};
 use littleraft_core::{EntryKind, MemberId, Message, Proposal, ReplicaId};
 
@@ -58,7 +58,7 @@ fn check_delivery<C: Cluster>(
     check_arrival(&two, (1, addresses[0]), &inboxes[0], 100, DELIVERY)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
     check_arrival(&one, (2, addresses[1]), &inboxes[1], largest, LARGE)?;
-    let [unroutable, routable] = [3, 2].map(|to| Box::new(message(to, 1, 10_000)));
+    let [unroutable, routable] = [3, 2].map(|to| transport::Message::from(message(to, 1, 10_000)));
     let started_at = Instant::now();
     for _ in 0..500 {
         one.send(addresses[2], unroutable.clone());
@@ -70,7 +70,10 @@ fn check_delivery<C: Cluster>(
 }
 
 /// Starts a transport, and returns the messages that it delivers.
-fn start(transport: &mut impl Cluster, address: &str) -> Result<Receiver<Message>, Violation> {
+fn start(
+    transport: &mut impl Cluster,
+    address: &str,
+) -> Result<Receiver<transport::Message>, Violation> {
     let (sender, delivered) = channel();
     transport.start(channel_inbox(address, sender)).map_err(|error| violation(START, error))?;
     Ok(delivered)
@@ -80,7 +83,7 @@ fn start(transport: &mut impl Cluster, address: &str) -> Result<Receiver<Message
 fn check_arrival(
     from: &impl Cluster,
     (to, address): (u64, &str),
-    inbox: &Receiver<Message>,
+    inbox: &Receiver<transport::Message>,
     bytes: usize,
     requirement: &'static str,
 ) -> Result<(), Violation> {
@@ -91,9 +94,10 @@ fn check_arrival(
         from.send(address, message(to, number, bytes).into());
         thread::sleep(Duration::from_millis(10));
         for arrived in inbox.try_iter() {
-            let length = payload(&arrived).len();
+            let arrived = arrived.contents();
+            let length = payload(arrived).len();
             let found = || format!("a message of {length} bytes was altered");
-            ensure(as_sent(&arrived, to) == arrived, UNALTERED, found)?;
+            ensure(as_sent(arrived, to) == *arrived, UNALTERED, found)?;
             // Ignore messages of other sizes, which may still be in transit from an earlier step.
             if length == bytes {
                 return Ok(());

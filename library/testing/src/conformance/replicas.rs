@@ -9,8 +9,7 @@ use littleraft::config::Config;
 use littleraft::disk::MemoryDisk;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::transport::Cluster;
-use littleraft::{Builder, Context, Replica};
+use littleraft::{Builder, Cluster, Context, Replica};
 
 use super::{Violation, violation};
 

@@ -10,7 +10,7 @@ use littleraft::Context;
 use littleraft::raw::{
     Bytes, DurableStateMachine, Kind, LibraryState, LogId, RawStateMachine, Snapshot,
 };
-use littleraft::transport::Codec;
+use littleraft_core::Codec;
 
 use super::{Violation, ensure, violation};
 

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use futures_util::task::AtomicWaker;
-use littleraft::transport::{Cluster, Codec, Inbox, Message, MessageClass};
+use littleraft::Cluster;
+use littleraft::transport::{Inbox, Message, MessageClass};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -60,7 +61,7 @@ struct InFlight {
 }
 
 pub(super) enum Payload {
-    Message(Box<Message>),
+    Message(Message),
     /// A frame between two hosts with groups.
     #[cfg(feature = "groups")]
     Frame(MessageClass, Vec<u8>),
@@ -69,7 +70,7 @@ pub(super) enum Payload {
 impl Payload {
     fn class_and_bytes(&self) -> (MessageClass, usize) {
         match self {
-            Self::Message(message) => (message.class(), message.bytes()),
+            Self::Message(message) => (message.class(), message.size()),
             #[cfg(feature = "groups")]
             Self::Frame(class, frame) => (*class, frame.len()),
         }
@@ -255,7 +256,7 @@ impl Cluster for Transport {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: Message) {
         self.transmit(address, Payload::Message(message));
     }
 

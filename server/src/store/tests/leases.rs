@@ -1,6 +1,7 @@
 //! Lease expiry and persistence.
 
-use littleraft::membership::MemberId;
+use std::time::{Duration, UNIX_EPOCH};
+
 use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use super::*;
@@ -15,15 +16,10 @@ pub(super) fn grant(id: i64, ttl: i64) -> Kind {
 /// Sends a lease query to the store as if it were the leader.
 fn send_request(store: &Store, (term, seconds): (u64, u64), id: i64, renew: bool) -> LeaseTime {
     let ids = vec![id];
-    let query = LeaderQuery {
-        from: MemberId::new(1, 1),
-        number: 1,
-        term,
-        index: 0,
-        time: seconds * SECOND,
-        query: LeaseQuery { ids, renew }.encode_to_vec().into(),
-    };
-    let response = LeaseQueryResponse::decode(store.handle_query(&query)).unwrap();
+    let query = LeaseQuery { ids, renew }.encode_to_vec();
+    let mut context = Context::new(0, UNIX_EPOCH + Duration::from_secs(seconds));
+    context.term = term;
+    let response = LeaseQueryResponse::decode(store.handle_query(&query, &context)).unwrap();
     response.times[0]
 }
 

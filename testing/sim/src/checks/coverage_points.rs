@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use littleraft::membership::{Membership, ReplicaId};
 use littleraft::raw::LogId;
 use littleraft::status::State;
-use littleraft::transport::Message;
+use littleraft_core::Message;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 
 use super::image::LogImage;

@@ -3,9 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft::transport::Message;
 use littleraft_core::message::{Body, VoteKind};
-use littleraft_core::{MemberId, State};
+use littleraft_core::{MemberId, Message, State};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use littleraft::membership::{Membership, ReplicaId};
 use littleraft::status::State;
-use littleraft::transport::Message;
 use littleraft_core::message::{AppendOutcome, Body, InstallSnapshot};
-use littleraft_core::{Entry, Index, MemberId};
+use littleraft_core::{Entry, Index, MemberId, Message};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};

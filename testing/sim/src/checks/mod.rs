@@ -17,8 +17,7 @@ mod witnesses;
 
 use std::collections::BTreeMap;
 
-use littleraft::transport::Message;
-use littleraft_core::{Entry, MemberId, Membership, Raft, ReplicaId, Write};
+use littleraft_core::{Entry, MemberId, Membership, Message, Raft, ReplicaId, Write};
 
 use self::changes::Changes;
 use self::committed::Committed;

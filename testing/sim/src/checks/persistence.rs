@@ -1,9 +1,8 @@
 //! Checks that replicas persist before replying: any state that a message reports must already be
 //! on the sender's disk.
 
-use littleraft::transport::Message;
-use littleraft_core::HardState;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft_core::{HardState, Message};
 
 use super::Step;
 use super::image::LogImage;

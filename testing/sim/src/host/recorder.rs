@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::{io, mem};
 
+use littleraft::Cluster;
 use littleraft::error::{StartError, StopReason};
 use littleraft::internal::{Injector, Observation};
-use littleraft::transport::{Cluster, Inbox, Message};
-use littleraft_core::{Fetch, MemberId, Outputs, Raft, RaftEvent, Write};
+use littleraft::transport::{self, Inbox};
+use littleraft_core::{Fetch, MemberId, Message, Outputs, Raft, RaftEvent, Write};
 use littleraft_wal::Error as WalError;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -96,15 +97,16 @@ impl Cluster for Recorder {
         Ok(())
     }
 
-    fn send(&self, address: &str, message: Box<Message>) {
+    fn send(&self, address: &str, message: transport::Message) {
+        let message = message.into_contents();
         let mut records = self.lock();
         match records.last_mut() {
             Some(Record::Step(_, StepOutputs { outbox, .. }) | Record::Sent(outbox)) => {
-                outbox.messages.push(*message);
+                outbox.messages.push(message);
                 outbox.addresses.push(address.into());
             }
             _ => records.push(Record::Sent(Outbox {
-                messages: vec![*message],
+                messages: vec![message],
                 addresses: vec![address.into()],
             })),
         }

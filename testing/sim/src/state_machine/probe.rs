@@ -9,9 +9,7 @@ use std::time::SystemTime;
 use bytes::{Buf, Bytes};
 use littleraft::Context;
 use littleraft::internal::Sealed;
-use littleraft::raw::{
-    Encoding, Kind, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager, fatal,
-};
+use littleraft::raw::{Encoding, Kind, LibraryState, LogId, RawStateMachine, Stager, fatal};
 use littleraft_core::Codec;
 use littleraft_testing::internal::disk::SimDisk;
 use littleraft_testing::internal::random::Random;
@@ -260,7 +258,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         ledger.record_timer(index, before, self.machine().digest());
     }
 
-    fn handle_query(&self, _: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, _: &[u8], _: &Context) -> Bytes {
         self.visible_index().to_bytes()
     }
 

@@ -1,10 +1,9 @@
 //! Delays, drops and duplicates the messages between replicas. A message goes to the address that
 //! its sender has chosen.
 
-use littleraft::transport::Message;
-use littleraft_core::Codec;
 use littleraft_core::join::JoinOutcome;
 use littleraft_core::message::{Body, VoteKind};
+use littleraft_core::{Codec, Message};
 
 use super::World;
 use crate::clock::{MICRO, MILLI};
@@ -144,7 +143,7 @@ impl<M: Simulated> World<'_, M> {
             {
                 process.phase = Phase::Entering;
             }
-            process.inbox.deliver(message);
+            process.inbox.deliver(message.into());
         });
     }
 

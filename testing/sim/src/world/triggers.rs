@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use littleraft::membership::{Member, Membership, Role};
-use littleraft::transport::Message;
+use littleraft_core::Message;
 use littleraft_core::message::Body;
 use littleraft_testing::internal::random::Random;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft_core::{Input, Instant, LeaderQuery};
+use littleraft_core::{ClusterTime, Input, Instant, LeaderQuery, LogId};
 
 use crate::error::ReadError;
 use crate::raft_loop::shared_core::Core;
@@ -12,6 +12,7 @@ use crate::runtime::channel::Sender;
 use crate::runtime::limit::Limit;
 use crate::runtime::panics::contain_panic;
 use crate::runtime::pending::Responder;
+use crate::state_machine::context::Context;
 use crate::state_machine::raw::RawStateMachine;
 use crate::workers::Report;
 use crate::workers::apply::StateRead;
@@ -96,7 +97,10 @@ impl LeaderQueries {
             ticket: None,
             is_stale: false,
             run: Box::new(move |machine: &M, _| {
-                let answer = contain_panic("handle_query", || machine.handle_query(&query));
+                let position = LogId::new(query.index, query.term);
+                let context = Context::at(position, ClusterTime::from_nanos(query.time));
+                let answer =
+                    contain_panic("handle_query", || machine.handle_query(&query.query, &context));
                 reports.send(match answer {
                     Ok(answer) if answer.len() > max_bytes => {
                         Report::Oversized(query, answer.len() as u64)
