@@ -112,8 +112,7 @@ async fn status(State(replica): Handle) -> Json<Summary> {
 async fn remove(State(replica): Handle, Json(id): Json<u64>) -> HttpResult<()> {
     // The read ensures that the membership is current.
     let Json(()) = respond(replica.read(|_| ()).await)?;
-    let members = replica.status().members;
-    if members.iter().all(|member| member.id.0 != id) {
+    if replica.status().membership.member(id).is_none() {
         return Ok(Json(()));
     }
     let changed = replica.change_members(MemberChange::new().remove(id));

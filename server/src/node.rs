@@ -384,12 +384,12 @@ impl Node {
 
 /// Returns whether a member is a learner that will not be promoted automatically.
 pub fn is_permanent_learner(member: &Member) -> bool {
-    member.role == Some(Role::Learner) && !member.promote_when_caught_up
+    member.role == Role::Learner && member.next_role != Some(Role::Voter)
 }
 
 /// Returns whether this member is meant to vote, but does not vote yet.
 pub fn awaits_promotion(status: &ReplicaStatus) -> bool {
-    let own = status.members.iter().find(|member| member.id == status.id);
+    let own = status.membership.member(status.id);
     !status.is_voter && !own.is_some_and(is_permanent_learner)
 }
 

@@ -116,7 +116,7 @@ fn inspect(dir: &Path) -> Result<Survivor, RecoverError> {
     let survivor = inspect_cluster(dir)?;
     let description = describe_survivor(&survivor, dir, |id| format!("{id:x}"));
     io::stdout().write_all(description.as_bytes())?;
-    if survivor.membership.is_witness(survivor.replica) {
+    if survivor.membership.member(survivor.replica).is_some_and(|own| own.is_witness) {
         let replica = survivor.replica;
         let dir = dir.into();
         return Err(littleraft_tools::RecoverError::Witness { replica, dir }.into());
@@ -162,7 +162,7 @@ fn success_message(recovered: &Recovered, dir: &Path) -> String {
            little-raft serve --data-dir {} ...\n\
          Then add members one at a time, each with an empty data directory:\n  \
            little-raft member add NAME --peer-urls=http://HOST:PORT\n",
-        recovered.member.id,
+        recovered.survivor.replica,
         recovered.cluster,
         dir.display(),
     )

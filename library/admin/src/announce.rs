@@ -36,13 +36,13 @@ async fn try_announce<M: RawStateMachine>(
         return has_stopped.then_some(());
     }
     let status = replica()?.status();
-    let own = status.members.iter().find(|own| own.id == status.id)?;
+    let own = status.membership.member(status.id)?;
     if own.admin_port == Some(port) {
         return Some(());
     }
     // The version prevents this change from overwriting a concurrent one.
     let change = MemberChange::new().set_admin_port(own.id, port);
-    let changed = replica()?.change_members(change.if_version(status.members_version));
+    let changed = replica()?.change_members(change.if_version(status.membership.version));
     changed.await.ok().map(drop)
 }
 
@@ -76,7 +76,7 @@ mod tests {
         let replica = builder.start(Counter::default).unwrap();
         let announce = async |port| {
             announce_port(|| Some(replica.clone()), port).await;
-            replica.status().members[0].clone()
+            replica.status().membership.members[0].clone()
         };
         for port in [8080, 8081] {
             let address = announced_address(&announce(port).await);

@@ -43,7 +43,7 @@ const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
         |status| status.election_timeout.as_secs_f64(),
     ),
     ("priority", "Leadership priority.", |status| {
-        let own = status.members.iter().find(|member| member.id == status.id);
+        let own = status.membership.member(status.id);
         own.map_or(0, |own| own.priority).into()
     }),
     ("is_repairing", "Whether a repair is running.", |status| is_repairing(status).into()),

@@ -64,9 +64,9 @@ impl Report {
             term: status.term,
             committed: status.committed,
             applied: status.applied,
-            members: status.members.to_vec(),
+            members: status.membership.members.clone(),
             moved: status.moved.clone(),
-            timing: status.cluster_timing.unwrap_or(status.timing),
+            timing: status.membership.timing.unwrap_or(status.timing),
             problem: problem(status),
             warning: status.digest_mismatch.map(|mismatch| mismatch.to_string()),
         }

@@ -50,11 +50,9 @@ impl NotReady {
 /// Returns whether member `id` is a learner that awaits neither a promotion nor a new data
 /// directory.
 pub(crate) fn is_read_replica(status: &Status, id: ReplicaId) -> bool {
-    status.members.iter().any(|member| {
-        member.id == id
-            && [member.role, member.next_role] == [Some(Role::Learner); 2]
-            && !member.promote_when_caught_up
-            && member.replacement.is_none()
+    status.membership.member(id).is_some_and(|member| {
+        (member.role, member.next_role) == (Role::Learner, Some(Role::Learner))
+            && !member.is_rejoining
     })
 }
 
@@ -109,8 +107,10 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use littleraft::disk::MemoryDisk;
-    use littleraft::membership::{Member, Replacement, Role};
+    use littleraft::membership::{Member, Role};
     use littleraft::transport::MemoryCluster;
 
     use super::check_role;
@@ -123,18 +123,15 @@ mod tests {
         let builder = builder.disk(MemoryDisk::new()).cluster(MemoryCluster::new().link(1));
         let mut status = builder.start(Counter::default).unwrap().status();
         let mut has_role = |change: fn(&mut Member)| {
-            let role = Some(Role::Learner);
-            let mut own = Member { role, next_role: role, ..Member::voter(1, "one") };
-            change(&mut own);
-            status.members = [own].into();
+            let own = &mut Arc::make_mut(&mut status.membership).members[0];
+            (own.role, own.next_role, own.is_rejoining) =
+                (Role::Learner, Some(Role::Learner), false);
+            change(own);
             check_role(&status).is_ok()
         };
         assert!(has_role(|_| {}));
-        assert!(!has_role(|own| own.promote_when_caught_up = true));
         assert!(!has_role(|own| own.next_role = Some(Role::Voter)));
         assert!(!has_role(|own| own.next_role = None));
-        assert!(!has_role(|own| {
-            own.replacement = Some(Replacement { directory_id: 1, is_promoted: false });
-        }));
+        assert!(!has_role(|own| own.is_rejoining = true));
     }
 }

@@ -194,7 +194,6 @@ impl JoinReply {
 }
 
 /// Returns whether `address` is a wildcard such as `0.0.0.0:7001`, which no peer can connect to.
-#[doc(hidden)]
 pub fn is_wildcard(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
 }

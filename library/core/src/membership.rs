@@ -46,7 +46,6 @@ impl Membership {
     }
 
     /// Returns the ids of all data directories that receive the log.
-    #[doc(hidden)]
     pub fn ids(&self) -> impl Iterator<Item = MemberId> {
         self.members.iter().flat_map(Member::directories)
     }
@@ -57,7 +56,6 @@ impl Membership {
     }
 
     /// Returns the data directories that vote before or after the change in progress.
-    #[doc(hidden)]
     pub fn voting_ids(&self) -> impl Iterator<Item = MemberId> {
         self.members.iter().flat_map(|member| {
             let old = (member.role == Some(Role::Voter)).then(|| member.member_id());
@@ -67,14 +65,12 @@ impl Membership {
     }
 
     /// Returns whether this data directory votes before or after the change in progress.
-    #[doc(hidden)]
     pub fn votes(&self, id: MemberId) -> bool {
         self.voting_ids().any(|voter| voter == id)
     }
 
     /// Returns whether `id` is eligible to lead: it is a voter in its current or next role, and not
     /// a witness.
-    #[doc(hidden)]
     pub fn may_lead(&self, id: MemberId) -> bool {
         self.votes(id) && !self.is_witness(id.replica)
     }
@@ -98,7 +94,6 @@ impl Membership {
     /// # Errors
     ///
     /// Fails if a change is invalid, or if no voter that is eligible to lead would remain.
-    #[doc(hidden)]
     pub fn with_changes(&self, changes: &[Change]) -> Result<Self, ChangeError> {
         if self.is_joint() {
             return Err(ChangeError::InProgress);
@@ -205,7 +200,6 @@ impl Membership {
 
     /// Returns the changes that promote `learner` and remove the member that it replaces. If other
     /// learners were added to replace the same member, they are not promoted.
-    #[doc(hidden)]
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
         let mut changes = alloc::vec![Change::SetRole(learner, Role::Voter)];
@@ -221,7 +215,6 @@ impl Membership {
     }
 
     /// Returns the membership that follows a joint configuration (C_new in the paper).
-    #[doc(hidden)]
     pub fn leave_joint(&self) -> Self {
         self.next_version().with_next_roles()
     }

@@ -10,7 +10,6 @@ impl Membership {
     ///
     /// A quorum is a majority of the voters. In a joint configuration, it is a majority of both the
     /// old and the new voters (Raft §6). Returns the default value if there are no voters.
-    #[doc(hidden)]
     pub fn reached_by_quorum<T: Copy + Default + Ord>(&self, value: impl Fn(MemberId) -> T) -> T {
         let majority = |count: usize, _| count / 2 + 1;
         self.reached_by(majority, |_| true, value)
@@ -34,7 +33,6 @@ impl Membership {
     }
 
     /// Returns whether `holds` is true for the data directories of a quorum.
-    #[doc(hidden)]
     pub fn has_quorum_of(&self, holds: impl Fn(MemberId) -> bool) -> bool {
         self.reached_by_quorum(holds)
     }

@@ -11,6 +11,7 @@ use littleraft::Replica;
 use littleraft::disk::DiskLock;
 use littleraft::error::{StopReason, TransferError};
 use littleraft::internal::{Host, Latch, TaskKind};
+use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use parking_lot::{Mutex, RwLock};
 
@@ -111,8 +112,9 @@ impl<M: RawStateMachine> Node<M> {
         let deadline = self.host.monotonic() + DRAIN_MAX;
         self.sleep(DRAIN_MIN).await;
         let has_successor = |(_, replica): (u64, Replica<M>)| {
-            let members = replica.status().membership();
-            members.voters().filter(|id| !members.is_witness(*id)).count() > 1
+            let membership = replica.status().membership;
+            let may_lead = |member: &&Member| member.role == Role::Voter && !member.is_witness;
+            membership.members.iter().filter(may_lead).count() > 1
         };
         while self.led().any(has_successor) {
             if self.host.monotonic() >= deadline {

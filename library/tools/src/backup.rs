@@ -36,7 +36,8 @@ pub async fn take_backup<M: RawStateMachine>(
     let has_stager = replica.read(|machine| M::Kind::stager(machine).is_some());
     let has_stager = has_stager.await?;
     let snapshot = replica.export_snapshot().await?;
-    let membership = replica.status().membership();
+    let status = replica.status();
+    let membership = status.stored_membership();
     let header = Header {
         cluster: membership.cluster,
         token_hash: membership.token_hash,

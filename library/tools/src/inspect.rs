@@ -4,7 +4,8 @@ use std::path::Path;
 
 use littleraft::error::StartError;
 use littleraft::internal::Repairer;
-use littleraft::membership::{Identity, Member};
+use littleraft::membership::Member;
+use littleraft_core::Identity;
 use littleraft_wal::{RealDisk, Wal};
 
 use crate::RecoverError;
@@ -25,5 +26,5 @@ pub fn identity(data_dir: &Path) -> Result<Option<Identity>, RecoverError> {
 /// and it no longer is one. Also fails if the member file cannot be read.
 pub fn former_member(data_dir: &Path) -> Result<Option<Member>, StartError> {
     let file = Repairer::new(data_dir).member_file()?;
-    Ok(file.and_then(|file| file.members.member(file.identity.replica).cloned()))
+    Ok(file.and_then(|file| file.members.member(file.identity.replica).map(Member::from)))
 }

@@ -103,7 +103,7 @@ pub struct Survivor {
     /// The position of its newest snapshot.
     pub snapshot: Option<LogId>,
     /// The latest membership that it has stored.
-    pub membership: Membership,
+    pub membership: littleraft::membership::Membership,
     /// Whether the log ends in a torn write. The write was never acknowledged, and is truncated at
     /// the next startup.
     pub is_torn: bool,
@@ -118,8 +118,6 @@ pub struct Recovered {
     pub survivor: Survivor,
     /// The id of the new cluster.
     pub cluster: u64,
-    /// Its only member.
-    pub member: Member,
 }
 
 /// Reads the data directory of a stopped replica without modifying it. Use it to compare survivors
@@ -232,7 +230,7 @@ pub fn recover_cluster_in(
     let directory = LockedDirectory::read(env, dir)?;
     let own = directory.check(recovery)?;
     if directory.is_alone() {
-        return directory.confirm_earlier_recovery(own);
+        return directory.confirm_earlier_recovery();
     }
     directory.recover(own, recovery)
 }
@@ -246,6 +244,8 @@ struct LockedDirectory {
     /// A received snapshot that is ahead of the log, because the replica crashed before installing
     /// it. The replica would install this snapshot at its next startup.
     ahead: Option<SnapshotMeta>,
+    /// The latest stored membership.
+    membership: Membership,
     survivor: Survivor,
 }
 
@@ -278,10 +278,10 @@ impl LockedDirectory {
             last,
             committed: restored.hard_state.commit_index.clamp(base.index, last.index),
             snapshot: snapshot.map(|base| base.position),
-            membership,
+            membership: (&membership).into(),
             is_torn: log.torn().is_some(),
         };
-        Ok(Self { env, dir, log, restored, ahead, survivor })
+        Ok(Self { env, dir, log, restored, ahead, membership, survivor })
     }
 
     /// Checks that the replica can be recovered and can then start. Returns its new membership
@@ -289,9 +289,9 @@ impl LockedDirectory {
     fn check(&self, recovery: &Recovery) -> Result<Member, RecoverError> {
         let own = self.own_member()?;
         let dir = self.dir.clone();
-        let Survivor { cluster, membership, last, .. } = &self.survivor;
+        let Survivor { cluster, last, .. } = &self.survivor;
         // Only a repeated recovery may find a sole voter.
-        if self.is_alone() && membership.settings_hash != recovered_hash(*cluster) {
+        if self.is_alone() && self.membership.settings_hash != recovered_hash(*cluster) {
             return Err(RecoverError::Alone { replica: own.id, dir });
         }
         if last.index == 0 {
@@ -305,8 +305,7 @@ impl LockedDirectory {
 
     fn own_member(&self) -> Result<Member, RecoverError> {
         let id = self.survivor.replica;
-        let membership = &self.survivor.membership;
-        match membership.member(id) {
+        match self.membership.member(id) {
             Some(member) if member.witness => {
                 Err(RecoverError::Witness { replica: id, dir: self.dir.clone() })
             }
@@ -324,16 +323,16 @@ impl LockedDirectory {
     }
 
     fn is_alone(&self) -> bool {
-        let voters = self.survivor.membership.voting_ids();
+        let voters = self.membership.voting_ids();
         voters.eq([self.log.identity().member_id()])
     }
 
     /// Accepts a repeated recovery.
-    fn confirm_earlier_recovery(self, member: Member) -> Result<Recovered, RecoverError> {
+    fn confirm_earlier_recovery(self) -> Result<Recovered, RecoverError> {
         let survivor = self.survivor;
         // The earlier recovery may have been killed before it synced its append.
         self.log.open()?.checkpoint()?;
-        Ok(Recovered { cluster: survivor.cluster, survivor, member })
+        Ok(Recovered { cluster: survivor.cluster, survivor })
     }
 
     /// Checks that the log continues from the state machine or from a snapshot, as startup would.
@@ -372,16 +371,16 @@ impl LockedDirectory {
         let is_new = candidate != self.survivor.cluster;
         let cluster = if is_new { candidate } else { !candidate };
         let membership = Membership {
-            version: self.survivor.membership.version + 1,
-            members: vec![own.clone()],
+            version: self.membership.version + 1,
+            members: vec![own],
             cluster,
             settings_hash: recovered_hash(cluster),
-            ..self.survivor.membership
+            ..self.membership.clone()
         };
         let write = self.recovery_write(&membership, recovery);
         let identity = Identity { cluster, ..self.log.identity() };
         self.log.open()?.set_identity(&identity, &[&write])?;
-        Ok(Recovered { survivor: self.survivor, cluster, member: own })
+        Ok(Recovered { survivor: self.survivor, cluster })
     }
 
     /// Returns the write that the replica would make if it won a new term alone and committed

@@ -40,7 +40,7 @@ impl Cluster for Api {
         let id = ReplicaId(request.into_inner().id);
         let before = self.fresh_status().await?;
         let member = find(&before, id)?;
-        if member.role == Some(Role::Voter) {
+        if member.role == Role::Voter {
             self.check_removal(&before, id)?;
         }
         let change = MemberChange::new().remove(id);
@@ -92,7 +92,7 @@ impl Cluster for Api {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let id = ReplicaId(request.into_inner().id);
         let before = self.fresh_status().await?;
-        if find(&before, id)?.role == Some(Role::Voter) {
+        if find(&before, id)?.role == Role::Voter {
             return Err(status::not_a_learner());
         }
         // As in etcd, a lagging learner is rejected instead of awaited.
@@ -127,7 +127,8 @@ impl Api {
         while find(&before, id).is_ok() {
             id = config::next_replica_id(id);
         }
-        let learners = before.members.iter().filter(|member| is_permanent_learner(member)).count();
+        let learners =
+            before.membership.members.iter().filter(|member| is_permanent_learner(member)).count();
         match role {
             NewMemberRole::Learner if learners >= self.access.learners_max => {
                 return Err(status::too_many_learners());
@@ -196,7 +197,7 @@ impl Api {
 }
 
 fn find(status: &ReplicaStatus, id: ReplicaId) -> Result<&ClusterMember, Status> {
-    let member = status.members.iter().find(|member| member.id == id);
+    let member = status.membership.member(id);
     member.ok_or_else(status::member_not_found)
 }
 
@@ -205,7 +206,7 @@ fn reject_used(
     address: &str,
     except: Option<ReplicaId>,
 ) -> Result<(), Status> {
-    let mut others = status.members.iter().filter(|member| Some(member.id) != except);
+    let mut others = status.membership.members.iter().filter(|member| Some(member.id) != except);
     if others.any(|member| config::is_same(&member.address, address)) {
         Err(status::peer_urls_exist())
     } else {

@@ -163,9 +163,9 @@ impl Maintenance for Api {
         if current.state != State::Leader {
             return Err(status::not_leader());
         }
-        match current.members.iter().find(|member| member.id == to) {
-            Some(member) if member.witness => return Err(status::witness_not_eligible()),
-            Some(member) if member.role == Some(Role::Voter) => {}
+        match current.membership.member(to) {
+            Some(member) if member.is_witness => return Err(status::witness_not_eligible()),
+            Some(member) if member.role == Role::Voter => {}
             _ => return Err(status::bad_transferee()),
         }
         self.node.move_leader(to).await?;

@@ -16,7 +16,7 @@ pub(super) struct PeerUrl {
 impl Api {
     /// Returns all members sorted by ID. A member that has never started has no name.
     pub(crate) fn members(&self) -> Vec<Member> {
-        self.to_etcd_members(&self.node.status().members)
+        self.to_etcd_members(&self.node.status().membership.members)
     }
 
     pub(super) fn to_etcd_members(
@@ -41,8 +41,8 @@ impl Api {
             peer_ur_ls: vec![format!("{scheme}://{}", member.address)],
             client_ur_ls,
             // A member that has lost its data does not vote until it has caught up.
-            is_learner: member.role != Some(Role::Voter) || member.replacement.is_some(),
-            is_witness: member.witness,
+            is_learner: member.role != Role::Voter || member.is_rejoining,
+            is_witness: member.is_witness,
         }
     }
 

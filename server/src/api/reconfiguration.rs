@@ -13,7 +13,7 @@ impl Api {
     /// been started.
     pub(super) fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
         let voters: Vec<&Member> =
-            before.members.iter().filter(|member| will_vote(member)).collect();
+            before.membership.members.iter().filter(|member| will_vote(member)).collect();
         let started = voters.iter().filter(|member| self.was_ever_started(member)).count();
         let after = voters.len() + 1;
         // Adding a voter to a single-voter cluster is always allowed, because that cluster has no
@@ -32,7 +32,7 @@ impl Api {
         removed: ReplicaId,
     ) -> Result<(), Status> {
         let voters: Vec<&Member> =
-            before.members.iter().filter(|member| is_voter(member)).collect();
+            before.membership.members.iter().filter(|member| is_voter(member)).collect();
         let remaining: Vec<&Member> =
             voters.into_iter().filter(|member| member.id != removed).collect();
         let started = remaining.iter().filter(|member| self.was_ever_started(member)).count();
@@ -46,16 +46,16 @@ impl Api {
     /// `--join` has no name to show that it has started, so it counts as started once it is a
     /// voter, which implies that it has caught up.
     fn was_ever_started(&self, member: &Member) -> bool {
-        self.is_started(member.id.0) || (member.witness && is_voter(member))
+        self.is_started(member.id.0) || (member.is_witness && is_voter(member))
     }
 }
 
 fn is_voter(member: &Member) -> bool {
-    member.role == Some(Role::Voter)
+    member.role == Role::Voter
 }
 
 fn will_vote(member: &Member) -> bool {
-    is_voter(member) || member.promote_when_caught_up
+    is_voter(member) || member.next_role == Some(Role::Voter)
 }
 
 fn majority(voters: usize) -> usize {

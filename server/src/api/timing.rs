@@ -51,7 +51,7 @@ impl Api {
         TimingResponse {
             heartbeat_ns: nanos(timing.heartbeat),
             election_ns: nanos(timing.election),
-            agreed: status.cluster_timing.is_some(),
+            agreed: status.membership.timing.is_some(),
         }
     }
 }

@@ -112,9 +112,7 @@ impl Witness {
     /// Returns the error for requests that need data.
     pub fn no_data(&self) -> Status {
         let status = self.status();
-        let leader = status
-            .leader
-            .and_then(|leader| status.members.iter().find(|member| member.id == leader));
+        let leader = status.leader.and_then(|leader| status.membership.member(leader));
         let text = match leader {
             None => format!("{NO_DATA}: try another member; no leader is known"),
             Some(leader) => {

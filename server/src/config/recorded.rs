@@ -59,7 +59,7 @@ fn in_log(data_dir: &Path, id: ReplicaId) -> Option<Member> {
 fn restored(data_dir: &Path) -> Option<Member> {
     let log = OfflineWal::read(Arc::new(RealDisk), data_dir, Options::default()).ok()??;
     let base = Some(&log.restored().base).filter(|base| base.position.index > 0)?;
-    base.membership.member(log.identity().replica).cloned()
+    base.membership.member(log.identity().replica).map(Member::from)
 }
 
 /// Returns whether the flags describe the member `former`, which has lost its data. The operator

@@ -258,7 +258,7 @@ impl Metrics {
             store.file_size.set(signed(reader.file_bytes()));
             store.keys.set(signed(reader.live_keys()));
         }
-        for member in status.members.iter().filter(|member| member.id != status.id) {
+        for member in status.membership.members.iter().filter(|member| member.id != status.id) {
             // Create the peer's series so that they are exported before any traffic occurs.
             self.peers.get(member.id);
         }
@@ -349,8 +349,8 @@ impl PeerMetrics {
 
 /// Returns whether this member is a learner according to its own membership view.
 pub fn is_learner(status: &Status) -> bool {
-    let own = status.members.iter().find(|member| member.id == status.id);
-    own.is_some_and(|own| own.role == Some(Role::Learner))
+    let own = status.membership.member(status.id);
+    own.is_some_and(|own| own.role == Role::Learner)
 }
 
 /// Converts a number to the value of a gauge, saturating at the maximum.

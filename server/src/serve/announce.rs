@@ -34,11 +34,11 @@ pub async fn announce(api: Arc<Api>) {
         if status.leader.is_none() {
             if Instant::now() >= warn_at.max(lost_at + LEADERLESS_WARNING_DELAY) {
                 warn_at = Instant::now() + WARNING_INTERVAL;
-                warn_no_leader(&status.members);
+                warn_no_leader(&status.membership.members);
             }
         } else if api.node.catch_up().await.is_ok() {
             lost_at = Instant::now();
-            for attributes in missing_attributes(&api, &own, &status.members) {
+            for attributes in missing_attributes(&api, &own, &status.membership.members) {
                 // A failed proposal is retried later. Publishing is idempotent.
                 if let Err(status) = api.node.propose(Kind::Attributes(attributes)).await {
                     tracing::debug!(%status, "failed to publish name and client URLs; will retry");
@@ -63,7 +63,7 @@ fn missing_attributes(
 ) -> Vec<MemberAttributes> {
     let stored = api.reader.attributes();
     let own = (stored.get(&own.id) != Some(own)).then_some(own);
-    let witnesses = members.iter().filter(|member| member.witness);
+    let witnesses = members.iter().filter(|member| member.is_witness);
     let unnamed = witnesses.filter(|member| !stored.contains_key(&member.id.0));
     let unnamed = unnamed.filter_map(|member| api.initial_attributes.get(&member.id.0));
     own.into_iter().chain(unnamed).cloned().collect()

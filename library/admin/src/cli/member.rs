@@ -146,7 +146,7 @@ impl MemberArg {
             return format!("added replica {id}; it catches up once its host opens group {group}");
         }
         let mut voters: Vec<&Member> =
-            members.iter().filter(|member| member.role == Some(Role::Voter)).collect();
+            members.iter().filter(|member| member.role == Role::Voter).collect();
         if voters.len() > 1 {
             voters.retain(|voter| Some(voter.id) != replaced);
         }
@@ -162,8 +162,8 @@ impl MemberArg {
 /// Returns the row of a member in a table.
 pub(super) fn describe(member: &Member) -> Value {
     let role = match member.role {
-        Some(Role::Voter) if member.witness => "witness",
-        Some(Role::Voter) => "voter",
+        Role::Voter if member.is_witness => "witness",
+        Role::Voter => "voter",
         _ => "learner",
     };
     json!({"id": member.id, "address": member.address, "role": role, "priority": member.priority})

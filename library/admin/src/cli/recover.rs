@@ -159,7 +159,7 @@ pub fn describe_consequences(survivor: &Survivor, command: &str, extra_lines: &s
 
 /// Describes the result of a recovery, and the next steps.
 fn describe_recovery(recovered: &Recovered) -> String {
-    let id = recovered.member.id;
+    let id = recovered.survivor.replica;
     let cluster = recovered.cluster;
     format!("recovered: replica {id} is the only member of cluster {cluster:x}\n{NEXT_STEPS}\n")
 }
@@ -173,7 +173,7 @@ fn describe_member(
     survivor: &Survivor,
     format_id: fn(ReplicaId) -> String,
 ) -> String {
-    let note = match (member.id == survivor.replica, member.witness) {
+    let note = match (member.id == survivor.replica, member.is_witness) {
         (true, _) => " (this member)",
         (false, true) => " (witness)",
         (false, false) => "",

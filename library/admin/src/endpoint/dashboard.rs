@@ -35,7 +35,7 @@ impl<M: RawStateMachine> Peers for Members<M> {
         let Some(status) = self.replica.upgrade().map(|replica| replica.status()) else {
             return Vec::new();
         };
-        let others = status.members.iter().filter(|other| other.id != status.id);
+        let others = status.membership.members.iter().filter(|other| other.id != status.id);
         let addresses = others.filter_map(announced_address);
         addresses.collect()
     }

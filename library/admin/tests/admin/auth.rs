@@ -89,7 +89,7 @@ impl Service {
             if !self.is_joining {
                 wait(self.node.read(|_| ()));
             }
-            self.node.status().membership()
+            self.node.status().membership
         };
         let before = state();
         let dashboard = DASHBOARD.map(|path| ("GET", path, ""));

@@ -16,7 +16,7 @@ fn column(output: &Value, name: &str) -> Vec<Value> {
 }
 
 fn ids(node: &Node<Counter>) -> Vec<u64> {
-    let members = node.status().members;
+    let members = node.status().membership.members.clone();
     members.iter().map(|member| member.id.0).collect()
 }
 
@@ -58,7 +58,7 @@ fn metadata_of_the_application_does_not_hide_the_admin_port() {
     drop(second);
     let _second = Node::<Counter>::start(hosts.initial(2, 2));
     hosts.healthy_status(&first, "");
-    assert_eq!(first.status().members[1].metadata, "127.0.0.1:8002");
+    assert_eq!(first.status().membership.members[1].metadata, "127.0.0.1:8002");
 }
 
 #[test]
@@ -265,6 +265,6 @@ fn timing_is_read_and_changed() {
     let invalid = hosts.run_at(&first, "timing set --election 100ms");
     invalid.assert_fails("at least five times the heartbeat interval");
     assert_eq!(hosts.run_at(&first, "timing get --json").json(), expected);
-    let timing = first.status().cluster_timing.unwrap();
+    let timing = first.status().membership.timing.unwrap();
     assert_eq!(timing.election, Duration::from_secs(2));
 }

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use littleraft::membership::MemberChange;
+use littleraft::membership::{MemberChange, Role};
 use littleraft_test_support::until;
 
 use crate::fixture::http::Client;
@@ -58,7 +58,8 @@ fn learner_is_added_promoted_and_demoted() {
     assert_contains(&run("member add --learner 2=127.0.0.1:2"), "added replica 2");
     let second = Node::<Counter>::start(hosts.joining(2, 1));
     hosts.healthy_status(&first, "");
-    assert!(!first.status().members[1].promote_when_caught_up && !second.status().is_voter);
+    assert_eq!(first.status().membership.members[1].next_role, Some(Role::Learner));
+    assert!(!second.status().is_voter);
     assert_eq!(run("member promote 2"), "replica 2 is a voter\n");
     second.await_status(|status| status.is_voter);
 
@@ -77,5 +78,5 @@ fn read_replica_is_not_replaced_with_a_voter() {
     let hosts = Hosts::new();
     let [first, _second] = start(&hosts);
     hosts.run_at(&first, "member replace 2 3=127.0.0.1:3").assert_fails("member add --learner");
-    assert_eq!(first.status().members.len(), 2);
+    assert_eq!(first.status().membership.members.len(), 2);
 }

@@ -35,11 +35,12 @@ impl Report {
             cluster: status.cluster_id,
             replica: replica(status),
             members: status
+                .membership
                 .members
                 .iter()
                 .map(|member| (member.id.to_string(), role(member)))
                 .collect(),
-            members_version: status.members_version,
+            members_version: status.membership.version,
             events,
         }
     }
@@ -92,8 +93,8 @@ fn faults(status: &Status) -> Vec<Fault> {
 
 fn role(member: &Member) -> MemberRole {
     match member.role {
-        _ if member.witness => MemberRole::Witness,
-        Some(Role::Voter) => MemberRole::Voter,
+        _ if member.is_witness => MemberRole::Witness,
+        Role::Voter => MemberRole::Voter,
         _ => MemberRole::Learner,
     }
 }

@@ -119,8 +119,7 @@ impl Round {
         if !self.is_leaving && status.followers.iter().any(|follower| follower.needs_snapshot) {
             return None;
         }
-        let priority =
-            |id| status.members.iter().find(|member| member.id == id).map(|member| member.priority);
+        let priority = |id| status.membership.member(id).map(|member| member.priority);
         let is_suitable = |follower: &&Follower| {
             follower.is_eligible_to_lead
                 && follower.durable >= status.committed

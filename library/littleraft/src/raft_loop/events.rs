@@ -40,7 +40,7 @@ impl EventCollector {
 
         let membership = raft.membership();
         if mem::replace(&mut self.members_version, membership.version) != membership.version {
-            events.push(Event::Members(membership.clone()));
+            events.push(Event::Members(membership.into()));
         }
 
         let stalled = raft.followers().filter(|follower| follower.is_stalled);

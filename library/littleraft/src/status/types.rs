@@ -5,10 +5,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use littleraft_core::{Member, Membership, ReplicaId, State, Timing};
+use littleraft_core::{ReplicaId, State, Timing};
 use serde::{Serialize, Serializer};
 
 use super::event::Repair;
+use super::membership::Membership;
 use crate::error::{JoinError, Rejected, StopReason};
 use crate::state_machine::replicated::digests::DigestMismatch;
 
@@ -20,14 +21,6 @@ pub struct Status {
     pub id: ReplicaId,
     /// The id of the cluster, or `None` while the replica has none.
     pub cluster_id: Option<u64>,
-    /// The hash of the cluster's token.
-    #[serde(skip)]
-    pub(super) token_hash: u64,
-    /// The hash of the cluster's initial settings.
-    #[serde(skip)]
-    pub(super) settings_hash: u64,
-    #[serde(skip)]
-    pub(super) min_release: Option<(u32, u32)>,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices or the state of the network change.
     pub revision: u64,
@@ -63,11 +56,11 @@ pub struct Status {
     /// remains set after the digests agree again, because wrong results may have been served in
     /// between.
     pub digest_mismatch: Option<DigestMismatch>,
-    /// The members of the cluster. Until the replica has one, the members that it expects.
-    #[serde(serialize_with = "as_list")]
-    pub members: Arc<[Member]>,
-    /// The version of the membership, which increases with every change.
-    pub members_version: u64,
+    /// The latest membership. Until the replica has a cluster, it has the expected members.
+    #[serde(serialize_with = "as_value")]
+    pub membership: Arc<Membership>,
+    #[serde(skip)]
+    pub(crate) stored_membership: Arc<littleraft_core::Membership>,
     /// Whether this replica's role as a voter is committed. After adding or repairing a member,
     /// wait for this and for a [`leader`](Self::leader) before taking down another one.
     pub is_voter: bool,
@@ -79,8 +72,6 @@ pub struct Status {
     /// The effective election timeout, which exceeds the [configured one](Self::timing) while the
     /// network is slow or elections fail.
     pub election_timeout: Duration,
-    /// The cluster-wide timeouts, if they have been set.
-    pub cluster_timing: Option<Timing>,
     /// The progress of each responsive follower, if this replica is the leader. Unreachable members
     /// are omitted.
     pub followers: Vec<Follower>,
@@ -168,12 +159,10 @@ pub struct Follower {
 impl Status {
     /// Returns the status of a replica that has not started.
     pub(super) fn new(id: ReplicaId, timing: Timing) -> Self {
+        let stored_membership = littleraft_core::Membership::default();
         Self {
             id,
             cluster_id: None,
-            token_hash: 0,
-            settings_hash: 0,
-            min_release: None,
             is_voter: false,
             others_form_majority: false,
             revision: 0,
@@ -190,10 +179,9 @@ impl Status {
             applied_term: 0,
             last_matching_digest: 0,
             digest_mismatch: None,
-            members: Arc::default(),
-            members_version: 0,
+            membership: Arc::new(Membership::from(&stored_membership)),
+            stored_membership: Arc::new(stored_membership),
             timing,
-            cluster_timing: None,
             followers: Vec::new(),
             since_last_contact: Duration::MAX,
             max_fsync_latency: Duration::ZERO,
@@ -209,37 +197,26 @@ impl Status {
         }
     }
 
-    pub(super) fn set_membership(&mut self, membership: &Membership) {
-        self.members_version = membership.version;
-        self.members = membership.members.clone().into();
-        self.cluster_timing = membership.timing;
-        self.token_hash = membership.token_hash;
-        self.settings_hash = membership.settings_hash;
-        self.min_release = membership.min_release;
-    }
-
-    /// Returns the latest membership.
-    pub fn membership(&self) -> Membership {
-        Membership {
-            version: self.members_version,
-            members: self.members.to_vec(),
-            timing: self.cluster_timing,
-            cluster: self.cluster_id.unwrap_or_default(),
-            token_hash: self.token_hash,
-            settings_hash: self.settings_hash,
-            min_release: self.min_release,
-        }
+    pub(super) fn set_membership(&mut self, stored: littleraft_core::Membership) {
+        self.membership = Arc::new(Membership::from(&stored));
+        self.stored_membership = Arc::new(stored);
     }
 
     /// Returns whether the membership lists this replica as a witness.
     pub fn is_witness(&self) -> bool {
-        let own = self.members.iter().find(|member| member.id == self.id);
-        own.is_some_and(|member| member.witness)
+        self.stored_membership.is_witness(self.id)
+    }
+
+    /// Returns the membership as the core stores it, for our own tools and tests.
+    #[doc(hidden)]
+    pub fn stored_membership(&self) -> &littleraft_core::Membership {
+        &self.stored_membership
     }
 }
 
-fn as_list<S: Serializer>(members: &[Member], out: S) -> Result<S::Ok, S::Error> {
-    out.collect_seq(members)
+/// Avoids serde's feature `rc`, which would also change the application's types.
+fn as_value<S: Serializer>(membership: &Membership, out: S) -> Result<S::Ok, S::Error> {
+    membership.serialize(out)
 }
 
 fn as_text<S: Serializer>(error: &Option<impl ToString>, out: S) -> Result<S::Ok, S::Error> {

@@ -293,10 +293,10 @@ fn command_that_a_hung_state_machine_holds_up_is_busy() {
 fn membership_change_is_exempt_from_backpressure() {
     let (mut cluster, leader, _) = start_slow();
     let last = burst(&mut cluster, leader, 10 * CAPACITY).split_off(10 * CAPACITY - 1);
-    let version = cluster.nodes[leader].status().membership().version;
+    let version = cluster.nodes[leader].status().membership.version;
     let _change = cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
     cluster.advance(10 * TICK);
-    assert!(cluster.nodes[leader].status().membership().version > version);
+    assert!(cluster.nodes[leader].status().membership.version > version);
     cluster.advance(REQUEST_TIMEOUT);
     assert_eq!(outcomes(last), [Err(Unavailable::Busy.into())]);
 }

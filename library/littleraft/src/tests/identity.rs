@@ -89,7 +89,7 @@ fn another_directory_cannot_take_over_a_members_address() {
     assert!(!is_sent_to(NEW_DIRECTORY, "elsewhere"));
     assert!(is_sent_to(id(member).0, "elsewhere"), "its pings arrive");
     let status = cluster.nodes[leader].status();
-    assert_eq!(status.members[member].address, voter(member).address);
+    assert_eq!(status.membership.members[member].address, voter(member).address);
     assert!(!status.others_form_majority);
 
     cluster.heal();

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{
-    Change, ChangeError, Member, MemberId, Membership, Message, ReplicaId, Role,
-};
+use littleraft_core::{Change, ChangeError, Member, MemberId, Message, ReplicaId, Role};
 
 use super::fixture::{
     Cluster, ELECTION_TIMEOUT, Node, SECOND, TICK, heartbeat, id, outcome, voter,
 };
 use crate::Pending;
 use crate::error::{MembersError, StopReason, Unavailable};
-use crate::membership::MemberChange;
+use crate::membership::{MemberChange, Membership};
 use crate::runtime::host::TaskKind;
 
 /// The first node that is not an initial member of a cluster of three.
@@ -23,7 +21,7 @@ fn replace(old: usize, new: usize) -> Change {
 }
 
 fn member_count(cluster: &Cluster, node: usize) -> usize {
-    cluster.nodes[node].status().membership().members.len()
+    cluster.nodes[node].status().membership.members.len()
 }
 
 /// Returns the error of a change that times out after the leader has detected a silent member.
@@ -138,7 +136,7 @@ fn replaced_member_votes_until_new_one_catches_up() {
     let error = time_out(&mut cluster, leader, replace(old, NEW));
     assert_eq!(error, not_caught_up(NEW));
     assert!(error.to_string().contains("replica 4 is unreachable"));
-    let membership = cluster.nodes[leader].status().membership();
+    let membership = cluster.nodes[leader].status().membership;
     assert_eq!(membership.voters().collect::<Vec<_>>(), [0, 1, 2].map(id));
     cluster.add_node();
     assert_eq!(cluster.await_stop(old), StopReason::Removed);
@@ -159,7 +157,7 @@ fn replacement_continues_after_requesting_replica_stops() {
 #[test]
 fn invalid_replacement_is_rejected_without_changes() {
     let (mut cluster, leader, follower) = Cluster::start();
-    let version = cluster.nodes[leader].status().membership().version;
+    let version = cluster.nodes[leader].status().membership.version;
     let mut remove_all = vec![replace(0, NEW)];
     remove_all.extend([0, 1, 2].map(id).map(Change::Remove));
     for (changes, if_version, text) in [
@@ -178,7 +176,7 @@ fn invalid_replacement_is_rejected_without_changes() {
     }
     cluster.advance(ELECTION_TIMEOUT);
     for node in &cluster.nodes {
-        assert_eq!(node.status().membership().version, version);
+        assert_eq!(node.status().membership.version, version);
     }
 }
 
@@ -198,7 +196,7 @@ fn blocked_change_fails_with_change_in_progress() {
     });
     let _first = cluster.nodes[leader].change(set_metadata("first"));
     cluster.advance(TICK);
-    let version = cluster.nodes[leader].status().members_version;
+    let version = cluster.nodes[leader].status().membership.version;
     cluster.delay = Box::new(|message| match message.body {
         Body::ForwardRejected(..) => SECOND / 3,
         _ => Duration::ZERO,
@@ -214,7 +212,7 @@ fn blocked_change_fails_with_change_in_progress() {
     let text = "nothing was changed, because another membership change is still in progress; \
                 retry when that change has finished";
     assert_eq!(error.to_string(), text);
-    assert_eq!(cluster.nodes[leader].status().members_version, version);
+    assert_eq!(cluster.nodes[leader].status().membership.version, version);
 }
 
 #[test]
@@ -248,13 +246,13 @@ fn stop_fails_changes_as_stopped_or_unknown() {
 #[test]
 fn change_that_has_timed_out_is_never_proposed() {
     let (mut cluster, leader, follower) = Cluster::start();
-    let version = cluster.nodes[leader].status().members_version;
+    let version = cluster.nodes[leader].status().membership.version;
     cluster.isolate(follower);
     cluster.until(|cluster| cluster.nodes[follower].status().leader.is_none());
     assert_eq!(time_out(&mut cluster, follower, set_metadata("x")), Unavailable::NoLeader.into());
     cluster.heal();
     cluster.advance(5 * ELECTION_TIMEOUT);
-    assert_eq!(cluster.nodes[leader].status().members_version, version);
+    assert_eq!(cluster.nodes[leader].status().membership.version, version);
 }
 
 /// Polling a finished future would panic.
@@ -286,7 +284,7 @@ fn conflicting_ping(founder: &Node) -> Message {
         source: voter(1).address,
         target: voter(0).address,
         is_caught_up: true,
-        settings_hash: founder.status().membership().settings_hash,
+        settings_hash: founder.status().stored_membership().settings_hash,
         ..Ping::default()
     };
     Message { cluster: 2, to: MemberId::new(1, 2), body: Body::Ping(ping.into()), ..heartbeat() }
@@ -309,7 +307,8 @@ fn stop_during_a_step_leaves_the_change_unknown() {
     let change = cluster.nodes[founder].change(set_metadata("x"));
     cluster.advance(TICK);
     cluster.nodes[founder].tasks.hold(TaskKind::Raft);
-    cluster.until(|cluster| cluster.nodes[new].status().members[founder].metadata == "x");
+    cluster
+        .until(|cluster| cluster.nodes[new].status().membership.members[founder].metadata == "x");
     cluster.transfer(old, Some(new)).unwrap();
     cluster.advance(ELECTION_TIMEOUT / 2);
 
@@ -329,7 +328,7 @@ fn lost_change_or_rejection_is_repeated() {
             Body::Forward(_) => is_valid,
             _ => matches!(message.body, Body::ForwardRejected(..)),
         });
-        let version = cluster.nodes[follower].status().members_version;
+        let version = cluster.nodes[follower].status().membership.version;
         let pending = cluster.nodes[follower].change(change);
         cluster.advance(SECOND);
         cluster.heal();
@@ -350,10 +349,10 @@ fn delayed_change_is_appended_once() {
         Body::Forward(_) => delays.next().unwrap_or_default(),
         _ => Duration::ZERO,
     });
-    let version = cluster.nodes[follower].status().members_version;
+    let version = cluster.nodes[follower].status().membership.version;
     let pending = cluster.nodes[follower].change(Change::SetAddress(id(0), "moved".into()));
     cluster.advance(SECOND / 2);
     assert_eq!(outcome(pending).unwrap().version, version + 1);
     cluster.advance(SECOND);
-    assert_eq!(cluster.nodes[follower].status().members_version, version + 1);
+    assert_eq!(cluster.nodes[follower].status().membership.version, version + 1);
 }

@@ -140,7 +140,7 @@ fn assert_file_is_current(cluster: &mut Cluster) {
     assert!(!is_writing(cluster));
     let node = &cluster.nodes[0];
     let file = node.disk.repairer().member_file().unwrap().unwrap();
-    assert_eq!(file.members, node.status().membership());
+    assert_eq!(file.members, *node.status().stored_membership());
 }
 
 #[test]

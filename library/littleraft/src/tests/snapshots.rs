@@ -226,7 +226,7 @@ fn transfer_ends_if_its_follower_is_removed_and_added_again() {
     cluster.nodes[follower].disk.set_full(true);
     cluster.until(|cluster| cluster.nodes[follower].count_warnings("receive a snapshot") > 0);
     cluster.isolate(follower);
-    let member = cluster.nodes[leader].status().members[follower].clone();
+    let member = cluster.nodes[leader].status().stored_membership().members[follower].clone();
     cluster.change(leader, Change::Remove(id(follower))).unwrap();
     drop(cluster.nodes[leader].change(Change::Add(member)));
     cluster.advance(10 * TICK);

@@ -84,7 +84,7 @@ impl MemberFileWriter {
     /// failed, and must be repeated. `now` is the time since the Unix epoch.
     fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
         let own = status.get();
-        let members = own.membership();
+        let members = own.stored_membership().clone();
         if self.written.as_ref() != Some(&members) {
             for event in self.update(members.clone(), now) {
                 status.emit(&event);

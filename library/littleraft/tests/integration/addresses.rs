@@ -14,8 +14,8 @@ fn moved(hosts: &Hosts, id: u64, count: u64, host: u64) -> Builder<Journal> {
 }
 
 fn recorded_address(by: &Replica<Journal>, id: u64) -> String {
-    let membership = by.status().membership();
-    membership.member(id.into()).unwrap().address.clone()
+    let membership = by.status().membership;
+    membership.member(id).unwrap().address.clone()
 }
 
 #[test]

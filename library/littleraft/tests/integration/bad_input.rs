@@ -67,7 +67,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
     });
     cluster.iter().for_each(await_joined);
     wait(cluster[0].read(|_| ())).expect("read should succeed");
-    let version = cluster[0].status().members_version;
+    let version = cluster[0].status().membership.version;
     let change = |change: MemberChange| {
         let changed = wait(cluster[0].change_members(change));
         changed.expect_err("the attempt should fail").to_string()
@@ -166,7 +166,11 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
     for (what, attempt, text) in rows {
         let message = attempt();
         assert!(message.contains(text), "{what}: unexpected error: {message}");
-        assert_eq!(cluster[0].status().members_version, version, "{what}: the membership changed");
+        assert_eq!(
+            cluster[0].status().membership.version,
+            version,
+            "{what}: the membership changed"
+        );
     }
 
     let commands = wait(cluster[0].read(|journal| journal.commands.len()));
@@ -217,7 +221,7 @@ fn without_certificate() -> String {
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
     let joiner = joiner.start(Journal::default).expect("replica should start");
     let status = await_status(&joiner, |status| status.joining.is_some());
-    assert_eq!(replica.status().members.len(), 1);
+    assert_eq!(replica.status().membership.members.len(), 1);
     stop([replica, joiner]);
     status.joining.expect("replica should be joining").to_string()
 }

@@ -88,7 +88,7 @@ fn rejected_replica_reports_peer_and_reason() {
     assert!(rejected.reason.contains("start it with `join`"), "{rejected:?}");
     let read = wait(fourth.read(|_| ()));
     assert!(matches!(read, Err(ReadError::Unavailable(Unavailable::Rejected(_)))), "{read:?}");
-    assert_eq!(first.status().members.len(), 3);
+    assert_eq!(first.status().membership.members.len(), 3);
 }
 
 #[test]

@@ -125,17 +125,17 @@ fn data_directory_fixture_is_readable() {
     assert_eq!(commands, Ok(expected));
 
     let status = replica.status();
-    let members = status.members.iter();
+    let members = status.membership.members.iter();
     let members: Vec<_> = members
         .map(|member| (member.id, member.address.as_str(), member.role, member.priority))
         .collect();
     let expected = [
-        (ReplicaId(1), "one:7001", Some(Role::Voter), 3),
-        (ReplicaId(2), "two:7002", Some(Role::Learner), 0),
-        (ReplicaId(3), "three:7003", Some(Role::Learner), 0),
+        (ReplicaId(1), "one:7001", Role::Voter, 3),
+        (ReplicaId(2), "two:7002", Role::Learner, 0),
+        (ReplicaId(3), "three:7003", Role::Learner, 0),
     ];
     assert_eq!(members, expected);
-    let timing = status.cluster_timing.expect("cluster timing should be set");
+    let timing = status.membership.timing.expect("cluster timing should be set");
     assert_eq!(timing.heartbeat, Duration::from_millis(30));
     assert_eq!(timing.election, Duration::from_millis(300));
 

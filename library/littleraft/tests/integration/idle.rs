@@ -51,7 +51,7 @@ fn initialize_on_any_member_bootstraps_all() {
         await_healthy(&first);
         wait(first.initialize(hosts.members(1))).unwrap();
         assert_eq!(commands(&first), [FIRST]);
-        assert_eq!(first.status().members.len(), 3);
+        assert_eq!(first.status().membership.members.len(), 3);
     });
 }
 
@@ -67,7 +67,7 @@ fn wrong_initial_members_can_be_corrected() {
     drop(second.initialize(hosts.members(3)));
     await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
     wait(second.initialize(hosts.members(2))).unwrap();
-    assert_eq!(second.status().members.len(), 2);
+    assert_eq!(second.status().membership.members.len(), 2);
 }
 
 /// The application calls `initialize` at every start, and its peers are unreachable at first.
@@ -185,7 +185,7 @@ fn idle_replica_is_added_with_metadata_and_another_spelling_of_its_address() {
         .set_metadata(2, "https://two");
     wait(first.change_members(change)).unwrap();
     assert_eq!(wait(second.propose("a".into())), Ok(1));
-    assert_eq!(second.status().members[1].metadata, "https://two");
+    assert_eq!(second.status().membership.members[1].metadata, "https://two");
 
     let change = MemberChange::new().set_metadata(2, "x".repeat(5_000));
     let error = wait(first.change_members(change)).unwrap_err();

@@ -156,7 +156,7 @@ fn copy_of_a_state_does_not_take_the_place_of_a_member() {
         hosts.start_three_stores(|builder| with_token(builder, "production"));
     stop([first]);
     copy_dir(&hosts.state(1), &hosts.state(4));
-    let before = second.status().members;
+    let before = second.status().stored_membership().members.clone();
     for (token, reason) in [
         ("staging", JoinRejection::Token),
         ("production", JoinRejection::OtherAddress(hosts.address(1).into())),
@@ -167,7 +167,7 @@ fn copy_of_a_state_does_not_take_the_place_of_a_member() {
         stop([copy]);
     }
     assert_eq!(total(&second), 100);
-    assert_eq!(second.status().members, before);
+    assert_eq!(second.status().stored_membership().members, before);
 }
 
 #[test]

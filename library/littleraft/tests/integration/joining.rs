@@ -52,8 +52,8 @@ fn previously_added_member_can_join() {
     assert!(commands(&joiner).is_empty());
     // One more change has recorded its data directory, and it remains a learner.
     let status = joiner.status();
-    assert_eq!((status.members_version, status.is_voter), (version + 1, false));
-    assert!(status.members[1].directory_id.is_some());
+    assert_eq!((status.membership.version, status.is_voter), (version + 1, false));
+    assert!(status.stored_membership().members[1].directory_id.is_some());
 }
 
 #[test]
@@ -64,8 +64,8 @@ fn replica_joins_through_a_witness() {
     await_voters(&hosts.start_witness(hosts.joining(2, 1)));
     let third = hosts.start(hosts.joining(3, 2));
     await_healthy(&third);
-    let members = third.status().members;
-    let are_witnesses: Vec<_> = members.iter().map(|member| member.witness).collect();
+    let members = third.status().membership.members.clone();
+    let are_witnesses: Vec<_> = members.iter().map(|member| member.is_witness).collect();
     assert_eq!(are_witnesses, [false, true, false]);
 }
 
@@ -123,7 +123,7 @@ fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
         let reason = rejection(&hosts, staging(hosts.joining(4, contact)));
         assert_eq!(reason, JoinRejection::Token);
     }
-    assert_eq!(first.status().members.len(), 3);
+    assert_eq!(first.status().membership.members.len(), 3);
     hosts.try_start(with_token(hosts.joining(4, 3), "production")).unwrap();
 }
 

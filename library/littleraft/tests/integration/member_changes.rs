@@ -23,7 +23,7 @@ fn joining(id: u64) -> Replica<Journal> {
 }
 
 /// Returns all memberships in the log of a stopped replica, in order.
-fn history(cluster: &Journals, id: u64) -> Vec<Membership> {
+fn history(cluster: &Journals, id: u64) -> Vec<littleraft_core::Membership> {
     let disk = cluster.disks[id as usize - 1].clone();
     let log = offline_log(disk, format!("little-raft-{id}"));
     assert_eq!(log.restored().base.position.index, 0, "log was compacted");
@@ -44,14 +44,14 @@ fn replacement_swaps_voters_in_one_step() {
     assert_eq!(voters(&members), expected);
     let reason = until_some("the replaced replica stops", || cluster.at(old).status().stopped);
     assert_eq!(reason, StopReason::Removed);
-    let membership = cluster.at(old).status().membership();
-    assert_eq!(membership.member(old.into()), None);
+    let membership = cluster.at(old).status().membership;
+    assert_eq!(membership.member(old), None);
     wait(new.propose("on".into())).expect("proposal should succeed");
     cluster.kill(leader);
     let history = history(&cluster, leader);
-    assert!(history.iter().any(Membership::is_joint));
+    assert!(history.iter().any(|members| members.is_joint()));
     for members in history {
-        let count = voters(&members).len();
+        let count = members.voters().count();
         assert!(members.is_joint() || count == 3, "an intermediate membership had {count} voters");
     }
 }
@@ -88,8 +88,8 @@ fn promotion_waits_for_the_learner() {
     wait(first.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
     let [second, third] = [2, 3].map(|id| first.change_members(promote(id)));
     let _learners = [2, 3].map(|id| hosts.start(hosts.joining(id, 1)));
-    assert!(wait(second).unwrap().is_voter(2.into()));
-    assert!(wait(third).unwrap().is_voter(3.into()));
+    assert!(wait(second).unwrap().voters().any(|id| id.0 == 2));
+    assert!(wait(third).unwrap().voters().any(|id| id.0 == 3));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn follower_can_remove_itself() {
     assert_eq!(reason, StopReason::Removed);
     // A replica may acknowledge the change before it publishes its status.
     until("the status lists only the remaining members", || {
-        let members = cluster.at(others[0]).status().members;
+        let members = cluster.at(others[0]).status().membership.members.clone();
         let remaining: Vec<u64> = members.iter().map(|member| member.id.0).collect();
         remaining == others
     });
@@ -125,7 +125,7 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
     let replica = hosts.try_start(hosts.initial(1, 1));
     let replica = replica.expect("replica should start");
     wait(replica.read(|_| ())).expect("read should succeed");
-    let version = replica.status().members_version;
+    let version = replica.status().membership.version;
     let invalid = |text: &str| MembersError::Invalid(text.into());
     let empty = invalid("the membership change is empty; specify at least one change");
     let zero_id =
@@ -144,7 +144,7 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
     for (change, error) in rejected {
         assert_eq!(wait(replica.change_members(change)), Err(error));
     }
-    assert_eq!(replica.status().members_version, version);
+    assert_eq!(replica.status().membership.version, version);
     let change = MemberChange::new().add_learner(2, "[::1]:7001");
     wait(replica.change_members(change)).expect("an IPv6 address should be valid");
 }

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use littleraft::Cluster;
-use littleraft::membership::MemberId;
 use littleraft::raw::Bytes;
 use littleraft::transport::{self, Inbox, MemoryCluster};
 use littleraft_core::message::Body;
-use littleraft_core::{Codec, Message};
+use littleraft_core::{Codec, MemberId, Message};
 use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 

@@ -75,7 +75,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     let recovered = recover_cluster(hosts.data(1), &recovery).expect("recovery should succeed");
     acknowledged.push("a new age".into());
     assert_eq!(recovered.survivor, survivor);
-    assert_eq!(recovered.member.id, ReplicaId(1));
+    assert_eq!(recovered.survivor.replica, ReplicaId(1));
     assert_ne!(recovered.cluster, old_cluster);
     // Recovery is idempotent.
     let repeated =

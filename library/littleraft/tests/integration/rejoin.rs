@@ -21,14 +21,14 @@ use crate::common::{
 fn wiped_member_rejoins_and_votes() {
     Hosts::on_each_transport(|hosts| {
         let [first, second, third] = hosts.start_three();
-        let old_directory = third.status().members[2].directory_id;
+        let old_directory = third.status().stored_membership().members[2].directory_id;
         stop([third]);
         hosts.wipe(3);
         let third = hosts.start(hosts.initial(3, 3));
         await_healthy(&third);
         let status = third.status();
-        assert_eq!(status.members.len(), 3);
-        assert_ne!(status.members[2].directory_id, old_directory);
+        assert_eq!(status.membership.members.len(), 3);
+        assert_ne!(status.stored_membership().members[2].directory_id, old_directory);
         assert!(status.repair.unwrap().cause.contains("was empty"));
         await_voters(&second);
         assert!(!(1..=3).any(|host| hosts.has_reported(host, "still responds")));
@@ -127,10 +127,10 @@ fn running_member_is_not_replaced() {
     // The running member must be in contact with the leader, and must not count as silent.
     let long_election = Timing { election: 2 * TIMEOUT, ..timing() };
     until_some("the long timeout", || wait(third.set_timing(long_election)).ok());
-    let before = third.status().members;
+    let before = third.status().stored_membership().members.clone();
     let empty = hosts.start(hosts.initial(3, 3).data_dir(hosts.data(5)));
     await_rejection(&empty, &JoinRejection::StillActive);
-    assert_eq!(third.status().members, before);
+    assert_eq!(third.status().stored_membership().members, before);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn removed_member_does_not_add_itself_after_a_wipe() {
     remove(&first, 3);
     hosts.wipe(3);
     await_rejection(&hosts.start(hosts.initial(3, 3)), &JoinRejection::NotListed);
-    assert_eq!(first.status().members.len(), 2);
+    assert_eq!(first.status().membership.members.len(), 2);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn state_of_another_cluster_cannot_join() {
     await_joined(&second);
     let first = hosts.start_store(hosts.joining(1, 2));
     await_rejection(&first, &JoinRejection::OtherCluster);
-    assert_eq!(second.status().members.len(), 1);
+    assert_eq!(second.status().membership.members.len(), 1);
     assert_eq!(hosts.open_store(1, Mode::PerCommand).current.total, 1);
 }
 

@@ -120,7 +120,7 @@ fn import_waits_until_the_old_members_have_stopped() {
     let backup = || Journal { commands: vec!["backup".into()], ..Journal::default() };
     let first = hosts.track(hosts.initial(1, 1).import().start(backup).unwrap());
     hosts.await_report(1, "same settings is running");
-    assert_eq!(old[0].status().members[0].replacement, None);
+    assert_eq!(old[0].status().stored_membership().members[0].replacement, None);
     stop(old);
     assert_eq!(commands(&first), ["backup"]);
 }

@@ -41,7 +41,7 @@ fn move_grow_and_stop(hosts: &Hosts) {
     for _ in 0..2 {
         others.iter().chain([&first]).for_each(await_healthy);
     }
-    assert_eq!(first.status().members[0].address, hosts.address(NEW_HOST));
+    assert_eq!(first.status().membership.members[0].address, hosts.address(NEW_HOST));
     stop(others.into_iter().chain([first]));
 }
 
@@ -107,7 +107,7 @@ fn interrupted_start_is_harmless() {
     let first = hosts.start(hosts.initial(1, 1));
     assert_eq!(commands(&first), [FIRST]);
     await_healthy(&hosts.start(hosts.joining(2, 1)));
-    assert_eq!(first.status().members[0].address, hosts.address(1));
+    assert_eq!(first.status().membership.members[0].address, hosts.address(1));
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn restart_with_unchanged_settings_keeps_a_changed_address() {
     stop([first]);
     let first = hosts.start(hosts.initial(1, 1));
     propose(&first, "after the restart");
-    assert_eq!(first.status().members[0].address, hosts.address(5));
+    assert_eq!(first.status().membership.members[0].address, hosts.address(5));
 }
 
 #[test]

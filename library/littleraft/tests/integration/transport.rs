@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use littleraft::error::{StopReason, TransferError};
-use littleraft::membership::MemberId;
 use littleraft::transport::{Inbox, Message};
 use littleraft::{Cluster, Replica};
+use littleraft_core::MemberId;
 use littleraft_core::message::Body;
 use parking_lot::Mutex;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use littleraft::disk::{MemoryDisk, RealDisk};
 use littleraft::error::{ChangeError, JoinRejection, MembersError, StartError, TransferError};
-use littleraft::membership::{MemberChange, ReplicaId, Witness};
+use littleraft::membership::{MemberChange, ReplicaId, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
 use littleraft_core::{HardState, Identity, LogId, Member, Membership, SnapshotMeta, Write};
@@ -124,7 +124,8 @@ fn witness_joins_and_leaves() {
     let witness = joiner(WITNESS).start_witness().expect("witness should start");
     let addition = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
     let joined = wait(cluster.at(1).change_members(addition)).expect("witness should be added");
-    assert!(joined.is_voter(ReplicaId(WITNESS)) && joined.is_witness(ReplicaId(WITNESS)));
+    let member = joined.member(WITNESS).unwrap();
+    assert_eq!((member.role, member.is_witness), (Role::Voter, true));
     let leader = cluster.leader();
     cluster.hub.isolate(3 - leader);
     wait(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");

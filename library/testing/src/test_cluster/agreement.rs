@@ -98,8 +98,8 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Returns whether the newest membership lists a replica.
     fn is_listed(&self, id: u64) -> bool {
         let statuses = self.ids().into_iter().filter_map(|id| self.status(id));
-        let newest = statuses.max_by_key(|status| status.members_version);
-        newest.is_some_and(|newest| newest.members.iter().any(|member| member.id.0 == id))
+        let newest = statuses.max_by_key(|status| status.membership.version);
+        newest.is_some_and(|newest| newest.membership.member(id).is_some())
     }
 
     /// Returns the replicas that must have the state.

@@ -128,13 +128,13 @@ impl<M: RawStateMachine> TestCluster<M> {
         let statuses: Vec<Status> = statuses.collect();
         let voters = || statuses.iter().filter(|status| status.is_voter);
         let is_settled = |status: &Status| {
-            let members = || status.members.iter();
-            let listed_voters = members().filter(|member| member.role == Some(Role::Voter));
-            members().all(|member| member.role == member.next_role && member.replacement.is_none())
+            let members = || status.membership.members.iter();
+            let listed_voters = members().filter(|member| member.role == Role::Voter);
+            members().all(|member| member.next_role == Some(member.role) && !member.is_rejoining)
                 && listed_voters.count() == voters().count()
                 && status.stopped.is_none()
-                && status.members.len() == statuses.len()
-                && status.members_version == statuses[0].members_version
+                && status.membership.members.len() == statuses.len()
+                && status.membership.version == statuses[0].membership.version
         };
         let full = voters().filter(|status| !status.is_witness());
         full.count() >= 3 && statuses.iter().all(is_settled)

@@ -173,7 +173,7 @@ impl<M: RawStateMachine> TestCluster<M> {
                     && (from == to || !is_cut)
             };
             let supports = |id| statuses.iter().any(|status| status.id == id && follows(status));
-            leader.membership().has_quorum(supports)
+            leader.stored_membership().has_quorum(supports)
         };
         let mut leaders = statuses.iter().filter(|status| status.state == State::Leader);
         leaders.find(has_majority).map(|leader| leader.id.0)

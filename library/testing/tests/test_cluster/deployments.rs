@@ -7,8 +7,8 @@ use tokio::time::sleep;
 use crate::{Counter, SECOND, assert_fails, counters};
 
 fn learners(cluster: &TestCluster<Counter>) -> Vec<u64> {
-    let members = cluster.replica(1).status().members;
-    let learners = members.iter().filter(|member| member.role == Some(Role::Learner));
+    let members = cluster.replica(1).status().membership.members.clone();
+    let learners = members.iter().filter(|member| member.role == Role::Learner);
     learners.map(|member| member.id.0).collect()
 }
 
@@ -34,7 +34,7 @@ async fn learners_stay_learners_under_random_faults() {
 async fn random_faults_wipe_disks_beside_a_learner() {
     let test = counters().learners(1).run(async |cluster| {
         let directories = || {
-            let members = cluster.replica(1).status().members;
+            let members = cluster.replica(1).status().stored_membership().members.clone();
             members.iter().map(|member| member.member_id()).collect::<Vec<_>>()
         };
         let initial = directories();

@@ -1,7 +1,7 @@
 //! The operator's periodic work, and the checks of the results of its requests.
 
 use littleraft::internal::settings_hash;
-use littleraft::membership::{Membership, Role};
+use littleraft::membership::{self, Membership};
 use littleraft_core::{Change, Member};
 
 use crate::bootstrap::Members;
@@ -162,7 +162,7 @@ pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
 
 fn record_members(world: &mut World<'_, impl Simulated>, membership: &Membership) {
     let is_permanent_learner =
-        |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
+        |member: &membership::Member| member.next_role == Some(membership::Role::Learner);
     let points = [
         (membership.timing.is_some(), "cluster-wide timeouts set"),
         (membership.members.iter().any(|member| member.priority > 0), "member priority set"),

@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft::membership::Membership;
 use littleraft::raw::LogId;
-use littleraft_core::{MemberId, SnapshotMeta, Write};
+use littleraft_core::{MemberId, Membership, SnapshotMeta, Write};
 
 use super::Step;
 use super::committed::Committed;

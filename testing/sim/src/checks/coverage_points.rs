@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::membership::{Membership, ReplicaId};
+use littleraft::membership::ReplicaId;
 use littleraft::raw::LogId;
 use littleraft::status::State;
-use littleraft_core::Message;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft_core::{Membership, Message};
 
 use super::image::LogImage;
 use super::{ReplicaModel, Step};

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-use littleraft::membership::Membership;
 use littleraft::raw::LogId;
-use littleraft_core::{HardState, Identity, Restored, SnapshotMeta, Write};
+use littleraft_core::{HardState, Identity, Membership, Restored, SnapshotMeta, Write};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::restart::ExpectedContent;

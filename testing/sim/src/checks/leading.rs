@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::membership::{Membership, ReplicaId};
+use littleraft::membership::ReplicaId;
 use littleraft::status::State;
 use littleraft_core::message::{AppendOutcome, Body, InstallSnapshot};
-use littleraft_core::{Entry, Index, MemberId, Message};
+use littleraft_core::{Entry, Index, MemberId, Membership, Message};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use littleraft::config::Timing;
-use littleraft::membership::{ReplicaId, Role};
-use littleraft_core::Change;
+use littleraft::membership::ReplicaId;
+use littleraft_core::{Change, Role};
 
 use crate::clock::SECOND;
 use crate::driver::{run_until, step};

@@ -1,8 +1,8 @@
 //! Queries about the cluster: its leader, its members, and the faults that it can tolerate.
 
-use littleraft::membership::{Membership, ReplicaId};
+use littleraft::membership::ReplicaId;
 use littleraft::status::State;
-use littleraft_core::Raft;
+use littleraft_core::{Membership, Raft};
 
 use super::World;
 use crate::fault::Fault;

@@ -5,7 +5,8 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use littleraft::membership::{Membership, ReplicaId};
+use littleraft::membership::ReplicaId;
+use littleraft_core::Membership;
 use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR, SimDisk};
 
 use super::World;

@@ -23,7 +23,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::io;
 
-use littleraft::membership::Member;
+use littleraft_core::Member;
 use littleraft_testing::internal::disk::SimDisk;
 use littleraft_testing::internal::network::Network;
 use littleraft_testing::internal::random::Random;

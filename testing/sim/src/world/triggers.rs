@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use littleraft::membership::{Member, Membership, Role};
-use littleraft_core::Message;
 use littleraft_core::message::Body;
+use littleraft_core::{Member, Membership, Message, Role};
 use littleraft_testing::internal::random::Random;
 
 use super::World;

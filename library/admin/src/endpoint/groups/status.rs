@@ -74,7 +74,7 @@ async fn check_group<M: RawStateMachine>(
 /// Returns a member that this leader misses. Its own host may not notice, because it has not opened
 /// the group yet, or runs another cluster with the same group id.
 fn check_followers(status: &Status) -> Option<String> {
-    let mut others = status.members.iter().filter(|member| member.id != status.id);
+    let mut others = status.membership.members.iter().filter(|member| member.id != status.id);
     let absent =
         others.find(|member| status.followers.iter().all(|follower| follower.id != member.id));
     let absent = absent.filter(|_| status.state == status::State::Leader)?;

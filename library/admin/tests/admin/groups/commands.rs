@@ -75,7 +75,7 @@ fn cluster_commands_apply_to_one_group() {
     let added = first.run(&hosts, &format!("member add 3={} --group 1", third.address));
     assert_contains(&added.text(), "once its host opens group 1");
     until("the group is missing", || third.missing().unwrap() == [1]);
-    assert_eq!(first.get(0).unwrap().status().members.len(), 2);
+    assert_eq!(first.get(0).unwrap().status().membership.members.len(), 2);
 }
 
 #[test]

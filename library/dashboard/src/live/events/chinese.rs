@@ -39,10 +39,10 @@ fn member(member: &Member) -> String {
     let id = member.id;
     match (member.role, member.next_role) {
         (_, None) => format!("{id}（将离开）"),
-        _ if member.replacement.is_some() => format!("{id}（正在更换数据目录）"),
-        (Some(Role::Voter), Some(Role::Voter)) => id.to_string(),
+        _ if member.is_rejoining => format!("{id}（正在更换数据目录）"),
+        (Role::Voter, Some(Role::Voter)) => id.to_string(),
         (_, Some(Role::Voter)) => format!("{id}（将获得投票权）"),
-        (_, Some(Role::Learner)) => format!("{id}（学习者）"),
+        (_, Some(_)) => format!("{id}（学习者）"),
     }
 }
 

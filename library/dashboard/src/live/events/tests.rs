@@ -1,9 +1,10 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use littleraft::membership::{Member, Membership, Replacement, ReplicaId, Role};
+use littleraft::membership::ReplicaId;
 use littleraft::raw::LogId;
 use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, TransferReason, VoteRejection};
+use littleraft_core::{Member, Membership, Replacement, Role};
 
 use super::*;
 
@@ -77,7 +78,7 @@ fn all_events() -> Vec<Event> {
         StopReason::Panic(text),
     ];
     let mut all = vec![
-        Event::Members(members()),
+        Event::Members((&members()).into()),
         Event::SnapshotTaken(AT),
         Event::SnapshotSent(OTHER),
         Event::SnapshotReceived(OTHER, AT),

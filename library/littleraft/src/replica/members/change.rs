@@ -21,7 +21,7 @@ const METADATA_BYTES_MAX: usize = 4 << 10;
 /// let change = MemberChange::new().add_learner(4, "10.0.0.4:7001").set_priority(2, 1);
 /// let membership = replica.change_members(change).wait()?;
 /// assert_eq!(membership.members.len(), 4);
-/// assert!(!membership.is_voter(ReplicaId(4)));
+/// assert_eq!(membership.voters().count(), 3);
 /// # Ok(())
 /// # }
 /// ```
@@ -107,7 +107,7 @@ impl MemberChange {
     /// # let [replica, _second, _third] = three(&MemoryCluster::new());
     /// # replica.propose(1).wait()?;
     /// # let voters = [ReplicaId(1), ReplicaId(2)];
-    /// let old = replica.status().membership();
+    /// let old = replica.status().membership;
     /// let others = old.voters().filter(|id| !voters.contains(id));
     /// let change = others.fold(MemberChange::new(), MemberChange::demote); // or `remove`
     /// let change = voters.iter().copied().fold(change, MemberChange::promote);
@@ -152,13 +152,13 @@ impl MemberChange {
         self.with(Change::SetPriority(id.into(), priority))
     }
 
-    /// Sets the [metadata](Member::metadata) of a member, such as its client address. It is limited
+    /// Sets the [metadata](crate::membership::Member::metadata) of a member, such as its client address. It is limited
     /// to 4 KiB. The member may be added by the same change.
     pub fn set_metadata(self, id: impl Into<ReplicaId>, metadata: impl ToString) -> Self {
         self.with(Change::SetMetadata(id.into(), metadata.to_string()))
     }
 
-    /// Sets the [admin port](Member::admin_port) of a member, as `littleraft-admin` does.
+    /// Sets the [admin port](crate::membership::Member::admin_port) of a member, as `littleraft-admin` does.
     pub fn set_admin_port(self, id: impl Into<ReplicaId>, port: u16) -> Self {
         self.with(Change::SetAdminPort(id.into(), port))
     }
@@ -169,7 +169,7 @@ impl MemberChange {
     }
 
     /// Rejects the change unless the membership still has this
-    /// [version](crate::status::Status::members_version). The version also increases without a
+    /// [version](crate::membership::Membership::version). The version also increases without a
     /// request, for example when a new member is promoted.
     ///
     /// ```
@@ -177,7 +177,7 @@ impl MemberChange {
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let [replica, _second, _third] = three(&MemoryCluster::new());
     /// # replica.propose(1).wait()?;
-    /// let outdated = replica.status().members_version - 1;
+    /// let outdated = replica.status().membership.version - 1;
     /// let change = MemberChange::new().remove(3).if_version(outdated);
     /// assert!(replica.change_members(change).wait().is_err());
     /// # Ok(())
@@ -206,7 +206,7 @@ impl MemberChange {
     /// # let [replica, _second, _third] = three(&MemoryCluster::new());
     /// let change = MemberChange::new().add(4, "10.0.0.4:7001").no_wait_for_promotion();
     /// let membership = replica.change_members(change).wait()?;
-    /// assert!(!membership.is_voter(ReplicaId(4))); // still a learner
+    /// assert_eq!(membership.voters().count(), 3); // replica 4 is still a learner
     /// # Ok(())
     /// # }
     /// ```

@@ -4,7 +4,7 @@ pub(crate) mod change;
 pub(crate) mod commit;
 pub(crate) mod transfer;
 
-use littleraft_core::{Membership, ReplicaId, Timing};
+use littleraft_core::{ReplicaId, Timing};
 
 use super::Replica;
 use crate::error::{MembersError, StartError, TransferError};
@@ -14,6 +14,7 @@ use crate::replica::members::commit::change_members;
 use crate::replica::members::transfer::{check_target, transfer_leadership};
 use crate::runtime::pending::Pending;
 use crate::state_machine::raw::{Kind, RawStateMachine};
+use crate::status::membership::Membership;
 
 /// A leadership transfer sets its own timeout, which is shorter than this many election timeouts.
 const TRANSFER_TIMEOUTS: u32 = 100;
@@ -106,7 +107,7 @@ impl<M: RawStateMachine> Replica<M> {
         }
         let started_at = self.handle.host.monotonic();
         self.handle.requests.procedure(change.timeout, async move |core, ticket| {
-            change_members(core, ticket, &change, started_at).await
+            Ok(Membership::from(&change_members(core, ticket, &change, started_at).await?))
         })
     }
 

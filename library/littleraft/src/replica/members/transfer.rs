@@ -39,7 +39,7 @@ fn transfer_timeout(core: &Core, to: Option<ReplicaId>) -> Duration {
 
 /// Checks that leadership can be transferred to `to`, or to any other member if it is `None`.
 pub(crate) fn check_target(status: &Status, to: Option<ReplicaId>) -> Result<(), TransferError> {
-    let members = status.membership();
+    let members = &status.stored_membership;
     let candidates = members.voters().filter(|id| !members.is_witness(*id));
     let problem = match to {
         _ if status.leader.is_none() => return Err(Unavailable::NoLeader.into()),

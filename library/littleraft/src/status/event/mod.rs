@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use littleraft_core::{Campaign, LogId, Membership, RaftEvent, ReplicaId, StepDown};
+use littleraft_core::{Campaign, LogId, RaftEvent, ReplicaId, StepDown};
 
+use super::membership::Membership;
 use crate::error::StopReason;
 
 /// An event on a replica, including its cause. `Builder::observer` receives every event.

@@ -97,7 +97,8 @@ impl Leader {
 
     fn reply_to(&mut self, rpc_id: u64, outcome: SnapshotOutcome) -> String {
         let status = self.node().status();
-        let [from, to] = [self.follower, self.node].map(|node| status.members[node].member_id());
+        let [from, to] = [self.follower, self.node]
+            .map(|node| status.stored_membership().members[node].member_id());
         let body = Body::InstallSnapshotReply(InstallSnapshotReply { rpc_id, outcome });
         let process = self.cluster.nodes[self.follower].tasks.host.observed().process;
         self.node().deliver(Message { from, to, process, term: status.term, body, ..heartbeat() });
