@@ -149,7 +149,7 @@ fn joining_replica_is_shown_without_the_reason() {
 fn digest_mismatch_is_shown() {
     let cluster = Cluster::new(3);
     let mut config = Config::default();
-    config.digest_interval = Duration::from_millis(50);
+    config.digest_interval = Some(Duration::from_millis(50));
     let builder = |id| cluster.builder(id).config(config.clone());
     let others = [1, 2].map(|id| builder(id).start(|| Digest(0)).unwrap());
     let (builder, routes) = Dashboard::new().attach(builder(3));

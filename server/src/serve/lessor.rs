@@ -82,7 +82,7 @@ impl Lessor {
         match outcome {
             // The command is still in the log, so no retry is needed: either the command takes
             // effect or this term ends.
-            Err(error) if error.is_unknown() => Ok(()),
+            Err(ProposeError::Unknown(_)) => Ok(()),
             Err(error) => {
                 self.reader.reschedule_lease(id);
                 Err(error)
@@ -128,7 +128,7 @@ async fn checkpoint_leases(node: &Node, lessor: &Lessor, interval: Option<Durati
             match node.propose_in_term(*term, command).await {
                 Ok(()) => continue,
                 // Either the command takes effect or this term ends.
-                Err(error) if error.is_unknown() => {}
+                Err(ProposeError::Unknown(_)) => {}
                 Err(_) => reader.cancel_checkpoints(&due),
             }
         }

@@ -23,7 +23,7 @@ const SYNC_TIME: Duration = Duration::from_micros(200);
 
 fn start(disk: &SimDisk) -> Replica<Histogram> {
     let mut config = Config::default();
-    config.snapshot_entries = 1000;
+    config.snapshot_entries = Some(1000);
     config.segment_bytes = Some(32 << 10);
     config.self_healing = false;
     Replica::builder(1)

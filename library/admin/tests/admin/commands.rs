@@ -64,7 +64,7 @@ fn metadata_of_the_application_does_not_hide_the_admin_port() {
 #[test]
 fn status_shows_a_digest_mismatch_and_succeeds() {
     let mut hosts = Hosts::new();
-    hosts.config.digest_interval = Duration::from_millis(50);
+    hosts.config.digest_interval = Some(Duration::from_millis(50));
     let nodes = [1, 2].map(|id| Node::<Counter>::start(hosts.initial(id, 3)));
     let (builder, endpoint) = serve(hosts.initial(3, 3), admin());
     let third = Node { replica: builder.start(Counter::diverged).unwrap(), endpoint };

@@ -96,7 +96,7 @@ fn log_size_and_snapshots_follow_a_compaction() {
 #[test]
 fn divergence_is_reported() {
     let mut hosts = Hosts::new();
-    hosts.config.digest_interval = Duration::from_millis(50);
+    hosts.config.digest_interval = Some(Duration::from_millis(50));
     let first = Node::<Counter>::start(hosts.initial(1, 3));
     let _second = Node::<Counter>::start(hosts.initial(2, 3));
     assert_eq!(value(&first, "has_digest_mismatch"), 0.0);

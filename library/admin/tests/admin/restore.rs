@@ -323,7 +323,7 @@ fn assert_not_recovered(hosts: &Hosts, reason: &str) {
 /// Stops a cluster after replica 1 has compacted its log. Returns that replica's snapshot files.
 fn compact_and_stop<M: App>(hosts: &mut Hosts) -> Vec<PathBuf> {
     hosts.config.retained_entries = Some(0);
-    hosts.config.snapshot_entries = 5;
+    hosts.config.snapshot_entries = Some(5);
     let [first, _second] = hosts.cluster::<M, 2>();
     until("the log is compacted", || {
         first.add(1);

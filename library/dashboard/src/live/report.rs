@@ -1,6 +1,7 @@
 //! The report in which a replica describes itself to the dashboards.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use littleraft::membership::{Member, Role};
 use littleraft::status::{Follower, State, Status};
@@ -74,7 +75,7 @@ fn replica(status: &Status) -> Replica {
             applied: status.applied,
         },
         timer: (status.state != State::Leader).then(|| Timer {
-            elapsed: millis(status.since_last_contact),
+            elapsed: millis(status.since_last_contact.unwrap_or(Duration::MAX)),
             timeout: millis(status.election_timeout),
         }),
         followers: status.followers.iter().map(follower).collect(),

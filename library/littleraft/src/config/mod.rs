@@ -81,7 +81,7 @@ pub struct Config {
     pub snapshot_bytes: RangeInclusive<usize>,
     /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
     /// limit. Durable state machines ignore it.
-    pub snapshot_entries: u64,
+    pub snapshot_entries: Option<u64>,
     /// The total rate at which snapshots are sent, in bytes per second. Defaults to no limit.
     pub snapshot_rate: Option<u64>,
 
@@ -116,8 +116,8 @@ pub struct Config {
     pub segment_bytes: Option<u64>,
 
     /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
-    /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
-    pub digest_interval: Duration,
+    /// changes. Defaults to 20 s, and `None` disables the comparison.
+    pub digest_interval: Option<Duration>,
     /// Whether the replica stops with [`Diverged`](crate::error::StopReason::Diverged) if a
     /// majority has another digest. It then also refuses to start again.
     ///
@@ -148,7 +148,7 @@ impl Default for Config {
             repairs_per_day: 3,
             timeout: Duration::from_secs(5),
             snapshot_bytes: 16 << 20..=1 << 30,
-            snapshot_entries: u64::MAX,
+            snapshot_entries: None,
             snapshot_rate: None,
             retained_entries: None,
             retained_bytes: None,
@@ -156,7 +156,7 @@ impl Default for Config {
             uncommitted_bytes: 64 << 20,
             cache_bytes: 32 << 20,
             segment_bytes: None,
-            digest_interval: Duration::from_secs(20),
+            digest_interval: Some(Duration::from_secs(20)),
             stop_on_divergence: false,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),

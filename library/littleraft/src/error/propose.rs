@@ -99,13 +99,6 @@ pub enum UnknownCause {
     Stopped,
 }
 
-impl ProposeError {
-    /// Returns `true` if the command may have been applied despite the error.
-    pub fn is_unknown(&self) -> bool {
-        matches!(self, Self::Unknown(_))
-    }
-}
-
 impl From<Unavailable> for ProposeError {
     fn from(cause: Unavailable) -> Self {
         Self::Unavailable(cause)

@@ -1,4 +1,4 @@
-//! The options and the result of a proposal.
+//! The options of a proposal.
 
 use std::time::Duration;
 
@@ -24,14 +24,10 @@ use crate::state_machine::session::RequestId;
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use = "options do nothing unless they are passed to `propose_with`"]
-#[non_exhaustive]
 pub struct ProposeOptions {
-    /// See [`in_term`](Self::in_term).
-    pub term: Option<u64>,
-    /// See [`timeout`](Self::timeout).
-    pub timeout: Option<Duration>,
-    /// See [`request_id`](Self::request_id).
-    pub request_id: Option<RequestId>,
+    pub(crate) term: Option<u64>,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) request_id: Option<RequestId>,
 }
 
 impl ProposeOptions {

@@ -25,12 +25,11 @@ pub struct StaleRead<T> {
     /// The applied index of the state machine at the time of the read.
     pub applied: u64,
     /// How long ago the state was last known to be up to date. Writes that were acknowledged during
-    /// this time may be missing. It is [`Duration::MAX`] if the replica has not caught up since it
-    /// started.
+    /// this time may be missing. It is `None` if the replica has not caught up since it started.
     ///
     /// The age does not include the delay of the leader's messages, or the time until a partitioned
     /// leader steps down. Use [`Replica::read`] if you need a guarantee.
-    pub age: Duration,
+    pub age: Option<Duration>,
 }
 
 impl<M: RawStateMachine> Replica<M> {
@@ -110,7 +109,9 @@ impl<M: RawStateMachine> Replica<M> {
     /// # let replica = leader()?;
     /// let stale = replica.read_stale(|counter| counter.0).wait()?;
     /// println!("{} at index {}", stale.value, stale.applied);
-    /// println!("up to date as of {:?} ago", stale.age);
+    /// if let Some(age) = stale.age {
+    ///     println!("up to date as of {age:?} ago");
+    /// }
     /// # Ok(())
     /// # }
     /// ```

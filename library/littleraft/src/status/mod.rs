@@ -3,7 +3,6 @@
 mod connections;
 pub(crate) mod event;
 mod freshness;
-mod latency;
 pub(crate) mod membership;
 pub(crate) mod shared;
 mod types;

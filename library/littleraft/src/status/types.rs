@@ -48,10 +48,11 @@ pub struct Status {
     /// on a witness.
     pub applied: u64,
     /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
-    pub applied_term: u64,
+    #[serde(skip)]
+    pub(crate) applied_term: u64,
     /// The last index at which the state machine's digest matched the digests of a majority of the
-    /// replicas, or 0 if there has been no match since startup.
-    pub last_matching_digest: u64,
+    /// replicas, or `None` if there has been no match since startup.
+    pub last_matching_digest: Option<u64>,
     /// The last comparison since startup in which another replica had a different digest. It
     /// remains set after the digests agree again, because wrong results may have been served in
     /// between.
@@ -76,11 +77,9 @@ pub struct Status {
     /// are omitted.
     pub followers: Vec<Follower>,
     /// The time since this replica was last in contact with the leader. On the leader, this is the
-    /// time since its last contact with a majority. The value is [`Duration::MAX`] if there has
-    /// been no contact since startup.
-    pub since_last_contact: Duration,
-    /// The maximum fsync latency of the log during the last one to two minutes.
-    pub max_fsync_latency: Duration,
+    /// time since its last contact with a majority. It is `None` if there has been no contact
+    /// since startup.
+    pub since_last_contact: Option<Duration>,
     /// The members to which the transport has no connection, each with the last error.
     #[serde(serialize_with = "as_texts")]
     pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
@@ -177,14 +176,13 @@ impl Status {
             committed: 0,
             applied: 0,
             applied_term: 0,
-            last_matching_digest: 0,
+            last_matching_digest: None,
             digest_mismatch: None,
             membership: Arc::new(Membership::from(&stored_membership)),
             stored_membership: Arc::new(stored_membership),
             timing,
             followers: Vec::new(),
-            since_last_contact: Duration::MAX,
-            max_fsync_latency: Duration::ZERO,
+            since_last_contact: None,
             election_timeout: timing.election,
             disconnected: BTreeMap::new(),
             moved: BTreeMap::new(),

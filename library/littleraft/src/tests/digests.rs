@@ -31,9 +31,9 @@ impl StateMachine for Sum {
     }
 }
 
-fn start(count: usize, interval: Duration) -> (Cluster<Sum>, usize, usize) {
+fn start(count: usize, interval: impl Into<Option<Duration>> + Copy) -> (Cluster<Sum>, usize, usize) {
     Cluster::start_with(count, |settings| {
-        settings.config.digest_interval = interval;
+        settings.config.digest_interval = interval.into();
         settings.config.stop_on_divergence = true;
     })
 }
@@ -50,7 +50,7 @@ fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
     let index = cluster.nodes[leader].status().applied + 1;
     cluster.propose(leader, 0).unwrap();
     cluster.advance(5 * INTERVAL);
-    cluster.nodes.iter().map(|node| node.status().last_matching_digest > index).collect()
+    cluster.nodes.iter().map(|node| node.status().last_matching_digest > Some(index)).collect()
 }
 
 fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
@@ -125,12 +125,12 @@ fn idle_cluster_writes_nothing() {
 }
 
 #[test]
-fn maximum_interval_disables_all_comparisons() {
-    let (mut cluster, leader, follower) = start(3, Duration::MAX);
+fn no_interval_disables_all_comparisons() {
+    let (mut cluster, leader, follower) = start(3, None);
     cluster.transfer(leader, Some(follower)).unwrap();
     cluster.advance(5 * ELECTION_TIMEOUT);
     let matching = cluster.nodes[leader].status().last_matching_digest;
-    assert_eq!(matching, 0);
+    assert_eq!(matching, None);
 }
 
 /// The member's state may have changed while it was down, even if no command was committed.
@@ -142,7 +142,7 @@ fn returning_member_triggers_a_digest_comparison() {
     let last = cluster.nodes[leader].status().last_index;
     cluster.restart(follower);
     cluster.advance(SECOND);
-    assert!(cluster.nodes[follower].status().last_matching_digest > last);
+    assert!(cluster.nodes[follower].status().last_matching_digest > Some(last));
 }
 
 #[test]
@@ -165,8 +165,8 @@ fn digests_are_compared_once_there_are_any() {
     }
 
     let (mut cluster, leader, _) =
-        Cluster::<Last>::start_with(3, |settings| settings.config.digest_interval = INTERVAL);
+        Cluster::<Last>::start_with(3, |settings| settings.config.digest_interval = Some(INTERVAL));
     assert_eq!(cluster.nodes[leader].status().last_index, 1, "nothing should be compared yet");
     cluster.propose(leader, 7_u64).unwrap();
-    cluster.until(|cluster| cluster.nodes[leader].status().last_matching_digest > 0);
+    cluster.until(|cluster| cluster.nodes[leader].status().last_matching_digest.is_some());
 }

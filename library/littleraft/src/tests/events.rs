@@ -46,7 +46,7 @@ fn election_events_report_their_causes() {
 #[test]
 fn join_reports_membership_and_snapshot_events() {
     let (mut cluster, leader, _) =
-        <Cluster>::start_with(1, |settings| settings.config.snapshot_entries = 5);
+        <Cluster>::start_with(1, |settings| settings.config.snapshot_entries = Some(5));
     for count in 1..=20 {
         assert_eq!(cluster.propose(leader, "x"), Ok(count));
     }

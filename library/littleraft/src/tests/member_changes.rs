@@ -59,7 +59,7 @@ fn lose_change(
 #[test]
 fn change_covered_by_snapshot_has_unknown_outcome() {
     let (mut cluster, old, _) =
-        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 20);
+        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = Some(20));
     let (new, change) = lose_change(&mut cluster, 10, Change::Add(voter(NEW)));
     let after_change = cluster.nodes[old].status().last_index + 1;
     cluster.until(|cluster| {

@@ -75,7 +75,11 @@ fn stale_read_does_not_wake_the_raft_loop() {
 }
 
 fn age(cluster: &mut Cluster, node: usize) -> Duration {
-    cluster.wait(cluster.nodes[node].replica.read_stale(|_| ())).unwrap().age
+    cluster
+        .wait(cluster.nodes[node].replica.read_stale(|_| ()))
+        .unwrap()
+        .age
+        .unwrap_or(Duration::MAX)
 }
 
 #[test]

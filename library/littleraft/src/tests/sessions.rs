@@ -26,7 +26,7 @@ fn propose(
 #[test]
 fn snapshot_transfers_sessions() {
     let (mut cluster, leader, follower) =
-        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 20);
+        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = Some(20));
     cluster.nodes[follower].tasks.crash();
     let request_id = register(&mut cluster, leader).next_request_id();
     assert_eq!(propose(&mut cluster, leader, "once", request_id), Ok(1));
@@ -88,7 +88,10 @@ fn commands_apply_once_across_failovers() {
                     slot.take_if(|pending| pending.is_ready()).map(Pending::wait)
                 {
                     let causes = [Unavailable::NoLeader.into(), Unavailable::Busy.into()];
-                    assert!(error.is_unknown() || causes.contains(&error), "{error}");
+                    assert!(
+                        matches!(error, ProposeError::Unknown(_)) || causes.contains(&error),
+                        "{error}"
+                    );
                     *slot = Some(attempt(cluster, node));
                 }
             }

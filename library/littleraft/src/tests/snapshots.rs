@@ -83,7 +83,7 @@ fn snapshot_threshold_survives_a_restart() {
 #[test]
 fn full_restart_preserves_state() {
     let (mut cluster, leader, _) =
-        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 30);
+        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = Some(30));
     let commands: Vec<_> = (1..=100).map(|count| count.to_string()).collect();
     for (count, command) in (1..).zip(&commands) {
         assert_eq!(cluster.propose(leader, command), Ok(count));
@@ -99,7 +99,7 @@ fn full_restart_preserves_state() {
 #[test]
 fn lagging_replica_catches_up_from_snapshot() {
     let (mut cluster, leader, lagging) =
-        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 50);
+        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = Some(50));
     cluster.nodes[lagging].tasks.crash();
     for count in 1..=400 {
         assert_eq!(cluster.propose(leader, format!("{count:200}")), Ok(count));
@@ -135,7 +135,7 @@ fn log_retained_for_lagging_follower_is_bounded() {
 fn follower_needs_only_one_snapshot_under_write_load() {
     const STATE_BYTES: u64 = 200_000;
     let (mut cluster, leader, lagging) = <Cluster>::start_with(3, |settings| {
-        settings.config.snapshot_entries = 20;
+        settings.config.snapshot_entries = Some(20);
         settings.config.catch_up_bytes = STATE_BYTES / 4;
         settings.config.snapshot_rate = Some(STATE_BYTES / 4);
     });
@@ -161,7 +161,7 @@ fn follower_needs_only_one_snapshot_under_write_load() {
 #[test]
 fn new_member_holds_commands_until_it_has_caught_up() {
     let (mut cluster, leader, _) =
-        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 5);
+        <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = Some(5));
     cluster.until(|cluster| {
         cluster.propose(leader, "x").unwrap();
         cluster.nodes[leader].has_compacted(1)
@@ -182,7 +182,7 @@ fn new_member_holds_commands_until_it_has_caught_up() {
 fn replicas_take_snapshots_at_different_indices() {
     for (entries, bytes) in [(100, usize::MAX), (u64::MAX, 5_000)] {
         let (mut cluster, leader, _) = <Cluster>::start_with(3, |settings| {
-            settings.config.snapshot_entries = entries;
+            settings.config.snapshot_entries = Some(entries);
             settings.config.snapshot_bytes = bytes..=bytes;
         });
         for _ in 0..230 {

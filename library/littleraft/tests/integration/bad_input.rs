@@ -10,15 +10,15 @@ use std::thread;
 use littleraft::Builder;
 use littleraft::config::Tls;
 use littleraft::membership::MemberChange;
-use littleraft::request::{ProposeOptions, RequestId};
+use littleraft::request::ProposeOptions;
 use littleraft::status::{Event, Status};
 use littleraft_test_support::{Authority, Watchdog};
 use tempfile::TempDir;
 
 use crate::common::hosts::await_status;
 use crate::common::{
-    Journal, TIMEOUT, await_joined, await_start, members, stop, test_builder, test_config, timing,
-    until_some, wait,
+    Journal, TIMEOUT, await_joined, await_start, members, request_id, stop, test_builder,
+    test_config, timing, until_some, wait,
 };
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
@@ -72,7 +72,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         let changed = wait(cluster[0].change_members(change));
         changed.expect_err("the attempt should fail").to_string()
     };
-    let unknown_session = RequestId { session: 999, number: 1, settled: 1 };
+    let unknown_session = request_id(999, 1);
 
     let rows: &[Row<'_>] = &[
         (

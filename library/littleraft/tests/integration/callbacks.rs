@@ -83,7 +83,7 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 fn panic_in_a_read_only_callback_fails_only_its_request() {
     let hosts = Hosts::new();
     let builder = builder(&hosts)
-        .config(test_config(|config| config.digest_interval = Duration::from_millis(20)));
+        .config(test_config(|config| config.digest_interval = Some(Duration::from_millis(20))));
     let replica = builder.start(App::default).unwrap();
     assert_eq!(wait(replica.read(|_| panic!("injected panic"))), Err::<(), _>(ReadError::Panicked));
 

@@ -53,7 +53,7 @@ struct Cluster {
 impl Cluster {
     fn new(change: fn(&mut Config)) -> Self {
         let mut config = test_config(change);
-        config.digest_interval = Duration::from_millis(200);
+        config.digest_interval = Some(Duration::from_millis(200));
         Self { hosts: Hosts::new(), config }
     }
 
@@ -82,7 +82,8 @@ fn write_until<T>(through: &Replica<Counter>, mut result: impl FnMut() -> Option
 
 fn await_agreement(replicas: &[Replica<Counter>]) {
     let index = wait(replicas[0].propose(())).unwrap();
-    let has_matched = |replica: &Replica<Counter>| replica.status().last_matching_digest > index;
+    let has_matched =
+        |replica: &Replica<Counter>| replica.status().last_matching_digest > Some(index);
     write_until(&replicas[0], || replicas.iter().all(has_matched).then_some(()));
 }
 

@@ -73,7 +73,7 @@ fn flipped_bit_stops_leader() {
             }
         };
         let config = test_config(|config| {
-            config.digest_interval = Duration::from_millis(50);
+            config.digest_interval = Some(Duration::from_millis(50));
             config.stop_on_divergence = true;
         });
         let machine = prepared(Sum(states[id as usize - 1].clone()));

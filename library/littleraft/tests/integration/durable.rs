@@ -42,7 +42,7 @@ fn restart_restores_snapshot_and_replays_log() {
     let start = || {
         hosts
             .initial(1, 1)
-            .config(test_config(|config| config.snapshot_entries = 20))
+            .config(test_config(|config| config.snapshot_entries = Some(20)))
             .start(Journal::default)
             .and_then(await_start)
             .expect("replica should start")
@@ -75,7 +75,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     let start = || {
         hosts
             .initial(1, 1)
-            .config(test_config(|config| config.snapshot_entries = 20))
+            .config(test_config(|config| config.snapshot_entries = Some(20)))
             .start(Journal::default)
             .and_then(await_start)
     };
@@ -141,7 +141,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
         let builder = hosts
             .builder_on(host, 1)
             .members([(1, hosts.address(host))])
-            .config(test_config(|config| config.snapshot_entries = 20));
+            .config(test_config(|config| config.snapshot_entries = Some(20)));
         builder.start(Journal::default).and_then(await_start)
     };
 

@@ -15,7 +15,7 @@ use std::{env, fs, str};
 use littleraft::config::Timing;
 use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::request::{ProposeOptions, RequestId};
+use littleraft::request::ProposeOptions;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context};
 use littleraft_core::message::Body;
@@ -23,7 +23,7 @@ use littleraft_core::{Codec, Message};
 use littleraft_test_support::Watchdog;
 use tempfile::TempDir;
 
-use crate::common::{response, stop, test_builder, test_config, until, wait};
+use crate::common::{request_id, response, stop, test_builder, test_config, until, wait};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -78,7 +78,7 @@ fn write_directory_fixture() {
         let builder = builder(&dir).config(test_config(|config| {
             config.token = "kept".into();
             config.segment_bytes = Some(4096);
-            config.digest_interval = Duration::from_millis(10);
+            config.digest_interval = Some(Duration::from_millis(10));
         }));
         builder.start(Journal::default).unwrap()
     };
@@ -102,7 +102,7 @@ fn write_directory_fixture() {
     let timing =
         Timing { heartbeat: Duration::from_millis(30), election: Duration::from_millis(300) };
     wait(replica.set_timing(timing)).unwrap();
-    until("a digest", || replica.status().last_matching_digest > 60);
+    until("a digest", || replica.status().last_matching_digest > Some(60));
     stop([replica]);
     fs::write(dir.join("session"), session.id().to_string()).unwrap();
     fs::write(DIRECTORY, describe_files(&dir, Path::new(""))).unwrap();
@@ -141,11 +141,7 @@ fn data_directory_fixture_is_readable() {
 
     // The snapshot contains the session and its first response. The second response is in the log.
     for (number, count) in [(1, 11), (2, 51)] {
-        let request_id = RequestId {
-            session: session.parse().expect("id should be a number"),
-            number,
-            settled: 1,
-        };
+        let request_id = request_id(session.parse().expect("id should be a number"), number);
         let retried = replica.propose_with(
             format!("command {count}").into(),
             ProposeOptions::new().request_id(request_id),

@@ -189,7 +189,7 @@ fn diverged_importer_rejoins_after_it_is_wiped() {
 
     let [first, second, third] = [1, 2, 3].map(|id| {
         let config = test_config(|config| {
-            config.digest_interval = Duration::from_millis(100);
+            config.digest_interval = Some(Duration::from_millis(100));
             config.stop_on_divergence = true;
         });
         hosts.start_store(hosts.initial(id, 3).config(config))

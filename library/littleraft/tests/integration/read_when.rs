@@ -3,7 +3,6 @@
 use std::io::{Cursor, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use littleraft::error::{ReadError, Unavailable};
 use littleraft::raw::Snapshot;
@@ -57,7 +56,7 @@ fn change_in_a_snapshot_is_seen() {
             config.retained_entries = Some(0);
             config.catch_up_bytes = 0;
             // No entry may follow the snapshot, because it would cause another check.
-            config.digest_interval = Duration::MAX;
+            config.digest_interval = None;
         }))
     });
     let leader = cluster.at(cluster.leader());

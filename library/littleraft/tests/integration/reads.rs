@@ -90,13 +90,13 @@ fn stale_read_ages_without_contact() {
     let isolated = until_some("the follower is out of contact", || {
         let read = wait(cluster.at(follower).read_stale(|journal| journal.commands.len()));
         let read = read.expect("stale read should not need a quorum");
-        (read.age > Duration::from_millis(300)).then_some(read)
+        (read.age > Some(Duration::from_millis(300))).then_some(read)
     });
     assert_eq!(isolated.value, 1);
     cluster.kill(follower);
     cluster.start(follower);
     let restarted = wait(cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
-    assert_eq!(restarted.age, Duration::MAX);
+    assert_eq!(restarted.age, None);
 }
 
 #[test]

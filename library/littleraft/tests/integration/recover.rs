@@ -24,7 +24,7 @@ use crate::common::{
 /// Starts a replica that takes frequent snapshots.
 fn start_with<M: RawStateMachine>(hosts: &Hosts, builder: Builder<M>, machine: M) -> Replica<M> {
     let builder = builder.config(test_config(|config| {
-        config.snapshot_entries = 20;
+        config.snapshot_entries = Some(20);
         config.retained_entries = Some(20);
     }));
     hosts.track(builder.start_any(prepared(machine)).unwrap())

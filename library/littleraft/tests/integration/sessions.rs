@@ -10,7 +10,8 @@ use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{
-    Journal, Journals, VirtualTime, prepared, read_commands, response, stop, test_builder, wait,
+    Journal, Journals, VirtualTime, prepared, read_commands, request_id, response, stop,
+    test_builder, wait,
 };
 
 fn with_id(request_id: RequestId) -> ProposeOptions {
@@ -97,7 +98,7 @@ fn sessions_require_a_response_encoding() {
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
     );
-    let request_id = RequestId { session: 1, number: 1, settled: 1 };
+    let request_id = request_id(1, 1);
     let rejected = response(replica.propose_with("x".into(), with_id(request_id)));
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))

@@ -75,7 +75,8 @@ fn commands_are_applied_while_snapshot_is_written() {
     let _watchdog = Watchdog::start();
     let machine = Counter::default();
     let disk = MemoryDisk::new();
-    let builder = sole_member(&disk).config(test_config(|config| config.snapshot_entries = 10));
+    let builder =
+        sole_member(&disk).config(test_config(|config| config.snapshot_entries = Some(10)));
     let replica = builder.start(prepared(machine.clone())).expect("replica should start");
     let propose = |count| assert_eq!(wait(replica.propose("+1".into())), Ok(count));
     (1..=10).for_each(propose);

@@ -29,7 +29,7 @@ pub(super) fn check<C: Cluster>(
 ) -> Result<(), Violation> {
     let mut builder = |id: u64| {
         let mut config = Config::default();
-        config.snapshot_entries = 10;
+        config.snapshot_entries = Some(10);
         Replica::builder(id).disk(MemoryDisk::new()).cluster(connect(ReplicaId(id))).config(config)
     };
     let members = [(1, addresses[0]), (2, addresses[1])];

@@ -377,8 +377,8 @@ impl VirtualProcess for Starter {
     }
 
     fn configure(&self, config: &mut Config) {
-        if self.has_frequent_snapshots && config.snapshot_entries == u64::MAX {
-            config.snapshot_entries = SNAPSHOT_ENTRIES;
+        if self.has_frequent_snapshots && config.snapshot_entries.is_none() {
+            config.snapshot_entries = Some(SNAPSHOT_ENTRIES);
             config.segment_bytes.get_or_insert(SEGMENT_BYTES);
             if config.retained_bytes.is_none() {
                 config.retained_entries.get_or_insert(0);

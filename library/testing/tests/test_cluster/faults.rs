@@ -117,7 +117,9 @@ async fn cut_affects_one_direction() {
         sleep(SECOND).await;
         cluster.cut(follower, leader);
         sleep(2 * SECOND).await;
-        assert!(cluster.replica(follower).status().since_last_contact < SECOND);
+        assert!(
+            cluster.replica(follower).status().since_last_contact.is_some_and(|time| time < SECOND)
+        );
         assert_eq!(cluster.replica(leader).status().followers.len(), 1);
     });
     test.await;
@@ -179,7 +181,7 @@ async fn wiped_host_receives_a_snapshot_and_votes_again() {
 async fn own_snapshot_interval_takes_precedence() {
     let app = App::with(|builder, _| {
         let mut config = Config::default();
-        config.snapshot_entries = 1_000;
+        config.snapshot_entries = Some(1_000);
         builder.config(config).start(Counter::default)
     });
     let test = Test::new(app).run(async |cluster| {
@@ -231,7 +233,9 @@ async fn random_faults_lose_no_acknowledged_write() {
                 for _ in 0..100 {
                     match cluster.any().await.propose(1).await {
                         Ok(_) => acknowledged += 1,
-                        Err(error) => unknown += u64::from(error.is_unknown()),
+                        Err(error) => {
+                            unknown += u64::from(matches!(error, ProposeError::Unknown(_)))
+                        }
                     }
                     sleep(SECOND / 10).await;
                 }

@@ -211,7 +211,9 @@ impl<M: Simulated> Clients<M> {
     ) -> Operation<M> {
         let tag = self.new_tag();
         let mut options = ProposeOptions::new().timeout(submission.timeout);
-        options.term = term;
+        if let Some(term) = term {
+            options = options.in_term(term);
+        }
         let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
         self.submissions.insert(tag, submission.with_required_term(term));
         Operation::Command { tag, term, pending }

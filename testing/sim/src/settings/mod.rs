@@ -66,12 +66,12 @@ impl ClusterSettings {
         // The digest interval must span several heartbeats, so that followers can catch up between
         // two digest comparisons. A follower that misses a commit notice waits for the next
         // heartbeat.
-        config.digest_interval = self.timing.heartbeat * random.pick(&[10, 50, 1_000]);
+        config.digest_interval = Some(self.timing.heartbeat * random.pick(&[10, 50, 1_000]));
         config.stop_on_divergence = true;
         config.retained_entries = Some(random.pick(&[0, 0, 0, 10, 100]));
         config.retained_bytes = Some(random.pick(&[1 << 10, 64 << 20]));
         config.snapshot_rate = random.pick(&[None, Some(1 << 20)]);
-        config.snapshot_entries = self.snapshot_entries.unwrap_or(random.pick(&SNAPSHOT_ENTRIES));
+        config.snapshot_entries = self.snapshot_entries.or(Some(random.pick(&SNAPSHOT_ENTRIES)));
         config.snapshot_bytes = random.pick(&[0..=1 << 10, 1 << 10..=1 << 20]);
         config
     }

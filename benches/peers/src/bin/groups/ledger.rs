@@ -171,7 +171,7 @@ pub async fn run(host: &Host, create: bool, writer: u64, journal: &Path) -> Resu
 fn start(host: &Host, create: bool, journal: Arc<Journal>) -> Result<Groups<Ledger>> {
     let groups = Groups::start(host.options(), |_, builder| {
         let mut config = Config::default();
-        config.snapshot_entries = SNAPSHOT_ENTRIES;
+        config.snapshot_entries = Some(SNAPSHOT_ENTRIES);
         config.retained_entries = Some(RETAINED_ENTRIES);
         builder.config(config).start(Ledger::default)
     })?;

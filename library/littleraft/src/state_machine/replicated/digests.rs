@@ -76,7 +76,7 @@ pub(crate) struct Digests {
     /// The digests that all replicas have reported for that index.
     reported: BTreeMap<ReplicaId, u64>,
     /// The last index at which a majority had this replica's digest, or zero.
-    pub(crate) last_match: u64,
+    pub(crate) last_match: Option<u64>,
     pub(crate) last_mismatch: Option<DigestMismatch>,
 }
 
@@ -118,7 +118,7 @@ impl Digests {
         self.reported.insert(by, theirs.digest);
         let is_majority = |digest| voters.has_quorum(|id| self.reported.get(&id) == Some(&digest));
         if is_majority(ours.digest) {
-            self.last_match = ours.index;
+            self.last_match = Some(ours.index);
             if self.attempts_left < ATTEMPTS {
                 // The state has not changed since the digest was taken.
                 self.attempts_left = 0;
@@ -161,9 +161,9 @@ mod tests {
             !digests.record_report(ReplicaId(2), report(7, 9), &three),
             "a tie is not a divergence"
         );
-        assert_eq!(digests.last_match, 0);
+        assert_eq!(digests.last_match, None);
         assert!(!digests.record_report(ReplicaId(3), report(7, 1), &three));
-        assert_eq!(digests.last_match, 7);
+        assert_eq!(digests.last_match, Some(7));
         digests.start_comparison(report(9, 1));
         assert!(!digests.record_report(ReplicaId(2), report(9, 2), &three));
         assert!(digests.record_report(ReplicaId(3), report(9, 2), &three));
@@ -193,7 +193,7 @@ mod tests {
             assert!(!late, "reports for another index should be ignored");
         }
         assert!(!digests.record_report(ReplicaId(1), report(8, 1), &three));
-        assert_eq!(digests.last_match, 0, "one report is not a majority");
+        assert_eq!(digests.last_match, None, "one report is not a majority");
     }
 
     #[test]

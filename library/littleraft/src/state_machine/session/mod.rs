@@ -110,5 +110,5 @@ pub struct RequestId {
     pub number: u64,
     /// The client has received the outcomes of all commands with lower numbers.
     #[n(2)]
-    pub settled: u64,
+    pub(crate) settled: u64,
 }
