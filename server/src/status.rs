@@ -1,6 +1,6 @@
 //! Converts errors to gRPC statuses. etcd clients match on both the codes and the messages.
 
-use littleraft::error::{ChangeError, MembersError, Unavailable};
+use littleraft::error::{ChangeError, ChangeErrorKind, MembersError, Unavailable};
 use tonic::{Code, Status};
 
 use crate::store::{AuthRejection, Rejection, ShrinkError};
@@ -71,14 +71,14 @@ pub fn members_error_status(error: MembersError) -> Status {
 }
 
 fn change_rejected(error: ChangeError) -> Status {
-    match error {
-        ChangeError::MemberNotFound(_) => member_not_found(),
-        ChangeError::AlreadyMember(_) => member_exists(),
-        ChangeError::AddressInUse(_, _) => peer_urls_exist(),
-        ChangeError::NoVoters => not_enough_started(),
-        ChangeError::Lagging(..) => learner_not_ready(),
-        ChangeError::NoQuorum(_) | ChangeError::Unconfirmed => unhealthy(),
-        error => {
+    match error.kind() {
+        ChangeErrorKind::MemberNotFound => member_not_found(),
+        ChangeErrorKind::AlreadyMember => member_exists(),
+        ChangeErrorKind::AddressInUse => peer_urls_exist(),
+        ChangeErrorKind::NoVoters => not_enough_started(),
+        ChangeErrorKind::Lagging => learner_not_ready(),
+        ChangeErrorKind::NoQuorum | ChangeErrorKind::Unconfirmed => unhealthy(),
+        _ => {
             let text = MembersError::Rejected(error).to_string();
             Status::invalid_argument(format!("etcdserver: {text}"))
         }

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use littleraft::error::{StartError, StorageError};
+use littleraft::error::StartError;
+use littleraft::internal::StorageError;
 use littleraft_core::{LogId, ReplicaId};
 use thiserror::Error;
 

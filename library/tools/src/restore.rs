@@ -9,9 +9,8 @@ use std::path::Path;
 use std::{fmt, io, panic, thread};
 
 use bytes::Bytes;
-use littleraft::error::StorageError;
 use littleraft::internal::{
-    FullSnapshot, Sessions, Storage, library_state, settings_hash, stage, token_hash,
+    FullSnapshot, Sessions, Storage, StorageError, library_state, settings_hash, stage, token_hash,
 };
 use littleraft::raw::{LibraryState, Snapshot, Stager};
 use littleraft_core::{

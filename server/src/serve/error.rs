@@ -2,9 +2,8 @@
 
 use std::io;
 use std::process::ExitCode;
-use std::sync::Arc;
 
-use littleraft::error::{StartError, StopReason, StorageError};
+use littleraft::error::{StartError, StopReason};
 
 use crate::api::JwtError;
 use crate::config::{Address, ConfigError};
@@ -62,17 +61,9 @@ pub enum ServeError {
     /// The replica failed to start.
     #[error("the replica cannot start: {0}{hint}", hint = start_hint(.0))]
     Start(StartError),
-    /// The replica failed to restart after a repair.
-    #[error("the replica cannot start: {error}")]
-    Restart {
-        /// The error message.
-        error: Arc<str>,
-        /// Whether data is still corrupt or missing.
-        is_corrupt: bool,
-    },
     /// The replica stopped because of a failure.
     #[error("the replica stopped: {0}")]
-    Stopped(StopReason),
+    Stopped(#[from] StopReason),
     /// An operating system call failed.
     #[error("cannot {action}: {source}{}", open_files_hint(source))]
     System {
@@ -95,15 +86,6 @@ impl From<StartError> for ServeError {
     }
 }
 
-impl From<StopReason> for ServeError {
-    fn from(reason: StopReason) -> Self {
-        match reason {
-            StopReason::StartFailed { error, is_corrupt } => Self::Restart { error, is_corrupt },
-            reason => Self::Stopped(reason),
-        }
-    }
-}
-
 impl ServeError {
     /// Returns the exit code: 2 for a usage error, 3 for corrupt data or data of another cluster,
     /// and 1 otherwise. Our systemd unit restarts the server only after exit code 1.
@@ -111,23 +93,11 @@ impl ServeError {
         match self {
             Self::Config(ConfigError::MemberFile { .. }) => ExitCode::from(1),
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
-            Self::Store(StoreError::Corrupt { .. })
-            | Self::Stopped(
-                StopReason::Corrupt(_)
-                | StopReason::CorruptState(_)
-                | StopReason::Diverged { .. }
-                | StopReason::Replaced
-                | StopReason::ClusterConflict { .. },
-            )
+            Self::Store(StoreError::Corrupt { .. }) | Self::StoreWithoutLog => ExitCode::from(3),
+            Self::Stopped(StopReason::Failed(error))
             | Self::Start(
-                StartError::Storage(StorageError::Corrupt(_))
-                | StartError::CorruptState(_)
-                | StartError::Blocked { .. }
-                | StartError::ExistingState
-                | StartError::ForeignState,
-            )
-            | Self::StoreWithoutLog
-            | Self::Restart { is_corrupt: true, .. } => ExitCode::from(3),
+                StartError::Failed(error) | StartError::Stopped(StopReason::Failed(error)),
+            ) if error.is_invalid_data() => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
     }

@@ -208,7 +208,7 @@ fn corruption(text: String) -> io::Error {
 }
 
 /// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or
-/// `None` if the store is being repaired.
+/// `None` if the store is being repaired, or has failed while the replica is still running.
 async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason> {
     let stopped =
         || wait_for_status(replica, |status| status.stopped.is_some() || replica.is_repairing());
@@ -220,7 +220,7 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
     };
     tracing::error!(%error, "the store has failed");
     if !matches!(error, StoreError::Corrupt { .. }) {
-        return Some(StopReason::Machine(error.to_string().into()));
+        return None;
     }
     replica.report_corruption(|store| {
         let found = store.reader().failure().and_then(|error| error.corruption());

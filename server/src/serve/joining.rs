@@ -12,7 +12,7 @@
 //! member starts again with it.
 
 use littleraft::config::Config as ReplicaConfig;
-use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::error::{JoinErrorKind, StartError};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
@@ -109,12 +109,11 @@ async fn report_until_rejected<M: RawStateMachine>(
         }
         last = status.joining;
         let Some(error) = &last else { continue };
-        if let JoinError::Rejected { by, reason } = error.clone()
-            && (reason == JoinRejection::Witness || corrected(config, &reason).is_some())
-        {
-            return StartError::NotAccepted { by, reason };
+        let kind = error.kind();
+        if kind == JoinErrorKind::OtherRole || corrected(config, &kind).is_some() {
+            return StartError::NotAccepted(error.clone());
         }
-        let hint = hint(config, error);
+        let hint = hint(config, &kind);
         startup.report_wait(hint.clone().unwrap_or_else(|| error.to_string()));
         if let Some(hint) = hint.filter(|hint| logged.as_ref() != Some(hint)) {
             tracing::info!("{hint}");
@@ -124,31 +123,28 @@ async fn report_until_rejected<M: RawStateMachine>(
 }
 
 /// Describes a wait in terms of the server's flags and commands. The library logs its own reason.
-fn hint(config: &Config, error: &JoinError) -> Option<String> {
+fn hint(config: &Config, kind: &JoinErrorKind) -> Option<String> {
     let Config { name, peer_url, .. } = config;
-    match error {
-        JoinError::MissingMembers(missing) => Some(format!(
+    match kind {
+        JoinErrorKind::MissingMembers(missing) => Some(format!(
             "a new cluster needs all initial members; waiting for {}",
             entries(config, missing)?
         )),
-        JoinError::IncompleteRestore(missing) => Some(format!(
+        JoinErrorKind::IncompleteRestore(missing) => Some(format!(
             "a restored cluster needs all initial members; waiting for {}; if a host is lost, \
              restore again into an empty --data-dir, with an --initial-cluster that omits it",
             entries(config, missing)?
         )),
-        JoinError::Rejected { reason, .. } => match reason {
-            JoinRejection::NotListed | JoinRejection::OtherAddress(_) => Some(format!(
-                "the cluster does not list this member; if it is new, run `little-raft member add \
-                 {name} --peer-urls={peer_url}`; if it has moved, run `little-raft member update`; \
-                 the URL must be spelled as in `member list`"
-            )),
-            JoinRejection::Token => Some(
-                "a running cluster lists this member, but has a different \
-                 --initial-cluster-token; to rejoin that cluster, use its token"
-                    .into(),
-            ),
-            _ => None,
-        },
+        JoinErrorKind::NotListed | JoinErrorKind::OtherAddress(_) => Some(format!(
+            "the cluster does not list this member; if it is new, run `little-raft member add \
+             {name} --peer-urls={peer_url}`; if it has moved, run `little-raft member update`; \
+             the URL must be spelled as in `member list`"
+        )),
+        JoinErrorKind::OtherToken => Some(
+            "a running cluster lists this member, but has a different \
+             --initial-cluster-token; to rejoin that cluster, use its token"
+                .into(),
+        ),
         _ => None,
     }
 }
@@ -166,24 +162,26 @@ fn entries(config: &Config, ids: &[ReplicaId]) -> Option<String> {
 }
 
 /// Returns the configuration with which an empty member starts again after a rejection, if any.
-pub(super) fn corrected(config: &Config, reason: &JoinRejection) -> Option<Config> {
+pub(super) fn corrected(config: &Config, reason: &JoinErrorKind) -> Option<Config> {
     if config.is_initialized {
         return None;
     }
     let mut next = config.clone();
     match reason {
-        JoinRejection::AddressOf(id) => set_id(&mut next, *id),
-        JoinRejection::OtherAddress(listed) if is_same_endpoint(listed, &config.peer_address) => {
+        JoinErrorKind::OtherId(id) => set_id(&mut next, *id),
+        JoinErrorKind::OtherAddress(listed) if is_same_endpoint(listed, &config.peer_address) => {
             next.peer_address.clone_from(listed);
         }
         // The ID belongs to a member that has moved away from this address. If this member has
         // moved itself, it needs `member update` instead.
-        JoinRejection::OtherAddress(_) if config.join_at.is_some() && !has_moved(config) => {
+        JoinErrorKind::OtherAddress(_) if config.join_at.is_some() && !has_moved(config) => {
             set_id(&mut next, next_replica_id(config.id));
         }
         // As in etcd, `existing` needs no token, but only `join` can omit it. This rejection
         // shows that the member is listed, so `join` adds it only if it is removed in the meantime.
-        JoinRejection::Token if config.joins && config.join_at.is_none() && !config.is_listed => {
+        JoinErrorKind::OtherToken
+            if config.joins && config.join_at.is_none() && !config.is_listed =>
+        {
             next.is_listed = true;
         }
         _ => return None,

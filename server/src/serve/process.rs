@@ -1,6 +1,6 @@
 //! Process lifecycle: signal handling and tokio runtimes.
 
-use littleraft::error::{JoinRejection, StartError, StopReason};
+use littleraft::error::{JoinErrorKind, StartError, StopReason};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
@@ -29,14 +29,15 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
             Ok(stop_reason) => return log_stop(stop_reason),
             Err(error) => error,
         };
-        let ServeError::Start(StartError::NotAccepted { reason, .. }) = &error else {
+        let ServeError::Start(StartError::NotAccepted(reason)) = &error else {
             return Err(error);
         };
-        if *reason == JoinRejection::Witness {
+        let kind = reason.kind();
+        if kind == JoinErrorKind::OtherRole {
             let is_witness = config.is_witness;
             return Err(ServeError::RoleMismatch { is_witness });
         }
-        config = joining::corrected(&config, reason).ok_or(error)?;
+        config = joining::corrected(&config, &kind).ok_or(error)?;
         let id = config.id;
         let address = &config.peer_address;
         tracing::info!("joining the running cluster as member {id:x} at {address}");

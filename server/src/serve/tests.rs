@@ -105,7 +105,7 @@ fn moved_member_does_not_join_under_another_id() {
         let common = ["serve", "--join", "http://127.0.0.1:1"];
         let config = Config::new(&Line::parse_from([&common, flags].concat()).args);
         let config = config.expect("flags should be valid");
-        let listed = littleraft::error::JoinRejection::OtherAddress("127.0.0.1:2".into());
+        let listed = littleraft::error::JoinErrorKind::OtherAddress("127.0.0.1:2".into());
         joining::corrected(&config, &listed).is_some_and(|next| next.id != config.id)
     };
     assert!(takes_another_id(&[]));

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use littleraft::config::Timing;
-use littleraft::error::{ChangeError, MembersError, ReadError, TransferError, Unavailable};
+use littleraft::error::{ChangeErrorKind, MembersError, ReadError, TransferError, Unavailable};
 use littleraft::membership::{Member, MemberChange, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use tokio::time::timeout;
@@ -62,7 +62,8 @@ impl From<MembersError> for ApiError {
             MembersError::Unavailable(Unavailable::DiskFull | Unavailable::ApplyPaused) => {
                 Self::failed(error)
             }
-            MembersError::Unavailable(_) | MembersError::Rejected(ChangeError::Unconfirmed) => {
+            MembersError::Unavailable(_) => Self::unavailable(error),
+            MembersError::Rejected(ref why) if why.kind() == ChangeErrorKind::Unconfirmed => {
                 Self::unavailable(error)
             }
             _ => Self::failed(error),

@@ -25,7 +25,7 @@ async fn panic_stops_only_its_group() {
             assert_eq!(cluster.group(group).replica(1).propose("x".into()).await, Ok(1));
         }
         let stopped = cluster.groups(1).stop().await;
-        assert!(stopped.as_ref().is_err_and(StopReason::is_failure), "{stopped:?}");
+        assert!(matches!(stopped, Err(StopReason::Failed(_))), "{stopped:?}");
     })
     .await;
 }

@@ -118,8 +118,8 @@ pub struct Config {
     /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
     /// changes. Defaults to 20 s, and `None` disables the comparison.
     pub digest_interval: Option<Duration>,
-    /// Whether the replica stops with [`Diverged`](crate::error::StopReason::Diverged) if a
-    /// majority has another digest. It then also refuses to start again.
+    /// Whether the replica stops if a majority has another digest. It then also refuses to start
+    /// again.
     ///
     /// Defaults to `false`, in which case a diverged replica only
     /// [reports the mismatch](crate::status::Status::digest_mismatch), and still serves requests

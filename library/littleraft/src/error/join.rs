@@ -1,18 +1,91 @@
 //! The reasons why a replica has not entered a cluster yet.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use littleraft_core::ReplicaId;
 use littleraft_core::join::JoinRejection;
 use thiserror::Error;
 
+use super::fatal::FatalCause;
 use super::list;
 use super::start::StartError;
 
 /// The reason why a replica has not entered a cluster yet. It keeps its data and retries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error(transparent)]
+pub struct JoinError(Arc<JoinCause>);
+
+/// The category of a [`JoinError`].
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum JoinError {
+pub enum JoinErrorKind {
+    /// The replica is [idle](crate::Builder::idle).
+    Idle,
+    /// A bootstrap needs these initial members.
+    MissingMembers(Vec<ReplicaId>),
+    /// A restored cluster needs these initial members.
+    IncompleteRestore(Vec<ReplicaId>),
+    /// The cluster has another [token](crate::config::Config::token).
+    OtherToken,
+    /// The cluster does not list the replica's id.
+    NotListed,
+    /// The cluster lists this other id at the replica's address.
+    OtherId(ReplicaId),
+    /// The cluster lists the replica's id at this other address.
+    OtherAddress(String),
+    /// The cluster lists the replica as a witness and it is not one, or vice versa.
+    OtherRole,
+    /// Any other reason. A later release may give it a category, so match it with `_`.
+    Other,
+}
+
+impl JoinError {
+    /// Returns the category. The message has the details.
+    pub fn kind(&self) -> JoinErrorKind {
+        match JoinCause::clone(&self.0) {
+            JoinCause::Idle => JoinErrorKind::Idle,
+            JoinCause::MissingMembers(ids) => JoinErrorKind::MissingMembers(ids),
+            JoinCause::IncompleteRestore(ids) => JoinErrorKind::IncompleteRestore(ids),
+            JoinCause::Rejected { reason, .. } => match reason {
+                JoinRejection::Token => JoinErrorKind::OtherToken,
+                JoinRejection::NotListed => JoinErrorKind::NotListed,
+                JoinRejection::AddressOf(id) => JoinErrorKind::OtherId(id),
+                JoinRejection::OtherAddress(address) => JoinErrorKind::OtherAddress(address),
+                JoinRejection::Witness => JoinErrorKind::OtherRole,
+                _ => JoinErrorKind::Other,
+            },
+            _ => JoinErrorKind::Other,
+        }
+    }
+
+    /// Returns the exact cause, for our own tests.
+    #[doc(hidden)]
+    pub fn join_cause(&self) -> &JoinCause {
+        &self.0
+    }
+
+    /// Returns the message for a replica that has stopped retrying.
+    pub(super) fn as_final(&self) -> String {
+        match &*self.0 {
+            JoinCause::Rejected { by, reason } => {
+                format!("replica {by} rejected the join request: {reason}")
+            }
+            other => other.to_string(),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl From<JoinCause> for JoinError {
+    fn from(cause: JoinCause) -> Self {
+        Self(Arc::new(cause))
+    }
+}
+
+/// The cause of a [`JoinError`].
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum JoinCause {
     /// The replica is idle.
     #[error("waiting to be initialized, or to be added to a cluster")]
     Idle,
@@ -65,7 +138,7 @@ pub enum JoinError {
     #[error("{}", StartError::StateWithoutLog)]
     StateWithoutLog,
     /// The state machine has data from outside the cluster, and this replica cannot import it.
-    #[error("{}", StartError::ExistingState)]
+    #[error("{}", FatalCause::ExistingState)]
     ExistingState,
     /// A repair waits for the end of the backoff after the previous one.
     #[error("the previous repair was less than a minute ago")]

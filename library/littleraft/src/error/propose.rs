@@ -21,6 +21,7 @@ pub enum ProposeError {
     Invalid(String),
     /// The command does not fit into a message.
     #[error("the command is too large ({bytes} bytes, limit: {max_bytes}); nothing was proposed")]
+    #[non_exhaustive]
     TooLarge {
         /// The size of the command in bytes.
         bytes: usize,
@@ -33,6 +34,7 @@ pub enum ProposeError {
         "the leader's term is {current}, not {wanted}; the command was not applied; read the \
          state again"
     )]
+    #[non_exhaustive]
     TermMismatch {
         /// The requested term.
         wanted: u64,
@@ -46,6 +48,7 @@ pub enum ProposeError {
         "session {session} has expired or was never registered; this attempt was not applied, but \
          an earlier one may have been; check the state before retrying in a new session"
     )]
+    #[non_exhaustive]
     SessionExpired {
         /// The session id.
         session: u64,
@@ -57,6 +60,7 @@ pub enum ProposeError {
         "the response to command {number} of the session is no longer cached; this attempt was \
          not applied, but an earlier one may have been"
     )]
+    #[non_exhaustive]
     ResponseDiscarded {
         /// The command's sequence number.
         number: u64,
@@ -68,6 +72,7 @@ pub enum ProposeError {
         "a command with sequence number {number} was already applied, but had a different \
          encoding; this attempt was not applied; if it is a retry, do not propose it again"
     )]
+    #[non_exhaustive]
     SequenceReused {
         /// The command's sequence number.
         number: u64,
@@ -86,6 +91,7 @@ pub enum ProposeError {
 
 /// The reason why a replica cannot determine the outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
 pub enum UnknownCause {
     /// The proposal timed out after it was sent to a leader.
     #[error("the proposal timed out")]

@@ -24,7 +24,7 @@ use std::time::Duration;
 use littleraft_core::{Identity, MemberId};
 
 use super::Lifecycle;
-use crate::error::{StartError, StopReason, StorageError};
+use crate::error::{FatalCause, StartError, StopReason, StorageError};
 use crate::lifecycle::join::{Admission, Decision, DiskContents};
 use crate::runtime::host::Observation;
 use crate::state_machine::raw::RawStateMachine;
@@ -110,8 +110,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
     /// help.
     pub(super) fn repair_locally(&self, machine: &M, error: StartError) -> Result<(), StartError> {
         let id = self.resources.settings.id;
-        if let (StartError::Storage(StorageError::Corrupt(cause)), Some(repairer)) =
-            (&error, &self.repairer)
+        if let (Some(FatalCause::Open(StorageError::Corrupt(cause))), Some(repairer)) =
+            (error.fatal_cause(), &self.repairer)
         {
             match repairer.drop_corrupt_prefix(machine) {
                 Ok(true) => {

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures_util::FutureExt;
 
-use crate::error::StopReason;
+use crate::error::{FatalCause, StopReason};
 
 /// Runs application code that cannot leave the replicated state half changed, such as a read or a
 /// destructor, so that the replica can continue if it panics.
@@ -26,6 +26,6 @@ pub(crate) async fn catch_panic<F: Future>(future: F) -> Result<F::Output, StopR
     AssertUnwindSafe(future).catch_unwind().await.map_err(|panic| {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        StopReason::Panic(text.unwrap_or("no panic message").into())
+        FatalCause::Panic(text.unwrap_or("no panic message").into()).into()
     })
 }

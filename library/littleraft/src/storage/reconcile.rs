@@ -1,11 +1,12 @@
 //! Reconciles the log, the snapshots and the state machine at startup.
 
 use std::io;
+use std::sync::Arc;
 
 use littleraft_core::{Entry, Membership, Restored, SnapshotMeta};
 
 use super::Storage;
-use crate::error::{StartError, StopReason, StorageError};
+use crate::error::{FatalCause, StartError, StorageError};
 use crate::state_machine::raw::{Kind, RawStateMachine};
 use crate::state_machine::replicated::snapshot_format;
 use crate::state_machine::session::table::{Sessions, library_state};
@@ -33,7 +34,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     let (at, sessions) = if needs_snapshot(machine, &own, storage) {
         restore_newest(machine, storage)?.unwrap_or((own, own_sessions))
     } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
-        return Err(StartError::ExistingState);
+        return Err(FatalCause::ExistingState.into());
     } else {
         (own, own_sessions)
     };
@@ -45,10 +46,11 @@ pub(crate) fn reconcile<M: RawStateMachine>(
             .files
             .verify(log_start)
             .map_or_else(|error| error.to_string(), |()| "it was not restored".into());
-        return Err(StartError::CorruptState(format!(
+        return Err(FatalCause::UnusableState(Arc::from(format!(
             "the log begins after {log_start}, but the newest state is from {state_end}: a \
              snapshot is missing or corrupt ({corruption})"
-        )));
+        )))
+        .into());
     }
     check_same_cluster(&at, storage)?;
     let is_in_log = restored.term_at(at.position.index) == Some(at.position.term);
@@ -74,7 +76,7 @@ pub(crate) fn has_unreplicated_data<M: RawStateMachine>(machine: &M) -> Result<b
     if M::Kind::last_persisted(machine).is_some_and(|(position, _)| position.index > 0) {
         return Ok(false);
     }
-    let is_empty = M::Kind::is_empty(machine).map_err(|error| StartError::Machine(error.into()))?;
+    let is_empty = M::Kind::is_empty(machine).map_err(FatalCause::restore)?;
     Ok(!is_empty || M::Kind::applied_index(machine) > Some(0))
 }
 
@@ -84,13 +86,13 @@ pub(crate) fn has_unreplicated_data<M: RawStateMachine>(machine: &M) -> Result<b
 fn stored_index<M: RawStateMachine>(machine: &M, last: u64) -> Result<u64, StartError> {
     match M::Kind::applied_index(machine).unwrap_or(0) {
         index if index <= last => Ok(index),
-        _ if last == 0 => Err(StartError::ExistingState),
+        _ if last == 0 => Err(FatalCause::ExistingState.into()),
         index => {
             let text = format!(
                 "`applied_index` returns {index}, but the log ends at {last}; a state that was \
                  restored from a backup must reset it to zero"
             );
-            Err(StartError::Machine(io::Error::other(text).into()))
+            Err(FatalCause::restore(text).into())
         }
     }
 }
@@ -106,7 +108,7 @@ fn check_same_cluster(at: &SnapshotMeta, storage: &Storage) -> Result<(), StartE
         || memberships.any(|membership| membership.cluster == cluster)
         || storage.snapshot.as_ref() == Some(at);
     if !is_same {
-        return Err(StartError::ForeignState);
+        return Err(FatalCause::ForeignState.into());
     }
     Ok(())
 }
@@ -145,11 +147,12 @@ pub fn persisted_meta<M: RawStateMachine>(
     let initial = SnapshotMeta { membership: log.membership.clone(), ..SnapshotMeta::default() };
     match M::Kind::last_persisted(machine) {
         Some((position, library)) if position.index > 0 => {
-            let unknown = |error| StopReason::unknown_format("library state", position, error);
+            let unknown =
+                |error| FatalCause::unknown_format("library state", position, error).into();
             let contents = library.read().map_err(unknown).map_err(StartError::Stopped)?;
             let (base, sessions) = contents.ok_or_else(|| {
                 let text = "the state machine has no valid library state: checksum mismatch";
-                StartError::CorruptState(text.into())
+                FatalCause::UnusableState(text.into())
             })?;
             if base.position != position {
                 let text = format!(
@@ -158,7 +161,7 @@ pub fn persisted_meta<M: RawStateMachine>(
                      `applied_index`",
                     base.position
                 );
-                return Err(StartError::Machine(io::Error::other(text).into()));
+                return Err(FatalCause::restore(text).into());
             }
             Ok((base, sessions))
         }
@@ -199,10 +202,10 @@ fn restore_newest<M: RawStateMachine>(
         {
             return Ok(None);
         }
-        restored => restored.map_err(|error| StartError::Machine(error.into()))?,
+        restored => restored.map_err(FatalCause::restore)?,
     };
     M::Kind::commit(machine, base.position, &library_state(base, &sessions))
-        .map_err(|error| StartError::Machine(error.into()))?;
+        .map_err(FatalCause::restore)?;
     Ok(Some((base.clone(), sessions)))
 }
 

@@ -2,7 +2,7 @@
 
 use littleraft_core::{Membership, Restored, SnapshotMeta};
 
-use crate::error::{StopReason, StorageError};
+use crate::error::{FatalCause, StopReason, StorageError};
 
 /// The major and minor version of this crate.
 const RELEASE: (u32, u32) = (0, 3);
@@ -10,7 +10,9 @@ const RELEASE: (u32, u32) = (0, 3);
 /// Fails if the members must run a newer release.
 pub(crate) fn check_release(membership: &Membership) -> Result<(), StopReason> {
     match membership.min_release {
-        Some(needed) if needed > RELEASE => Err(StopReason::Outdated { needed, own: RELEASE }),
+        Some(needed) if needed > RELEASE => {
+            Err(FatalCause::Outdated { needed, own: RELEASE }.into())
+        }
         _ => Ok(()),
     }
 }
@@ -30,7 +32,7 @@ pub fn check_stored_release(
     }
     for entry in &log.memberships {
         let unknown =
-            || StopReason::unknown_format("membership", entry.position, "invalid encoding");
+            || FatalCause::unknown_format("membership", entry.position, "invalid encoding").into();
         let membership = entry.membership().ok_or_else(unknown);
         membership
             .and_then(|membership| check_release(&membership))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use littleraft_wal::Disk;
 
 use super::is_present;
-use crate::error::{StartError, StopReason};
+use crate::error::{FatalCause, StartError, StopReason};
 
 /// A file in the data directory, which records a member of the cluster that this one duplicates.
 const DUPLICATE: &str = "duplicate";
@@ -28,9 +28,9 @@ littleraft_core::impl_debug!(StopMarker { dir });
 impl StopMarker {
     /// Writes the file, if `reason` requires an operator's decision.
     pub(crate) fn record(&self, reason: &StopReason) {
-        let written = match reason {
-            StopReason::Diverged { index } => self.write_marker(DIVERGED, *index),
-            StopReason::ClusterConflict { peer } => self.write_marker(DUPLICATE, peer.0),
+        let written = match reason.fatal_cause() {
+            Some(FatalCause::Diverged { index }) => self.write_marker(DIVERGED, *index),
+            Some(FatalCause::ClusterConflict { peer }) => self.write_marker(DUPLICATE, peer.0),
             _ => return,
         };
         if let Err(error) = written {
@@ -42,12 +42,12 @@ impl StopMarker {
     /// Fails if an earlier run has written the file, or may have.
     pub fn check(&self) -> Result<(), StartError> {
         if let Some((index, marker)) = self.read_marker(DIVERGED)? {
-            let reason = StopReason::Diverged { index };
-            return Err(StartError::Blocked { reason, marker });
+            let reason = FatalCause::Diverged { index }.into();
+            return Err(FatalCause::Blocked { reason, marker }.into());
         }
         if let Some((peer, marker)) = self.read_marker(DUPLICATE)? {
-            let reason = StopReason::ClusterConflict { peer: peer.into() };
-            return Err(StartError::Blocked { reason, marker });
+            let reason = FatalCause::ClusterConflict { peer: peer.into() }.into();
+            return Err(FatalCause::Blocked { reason, marker }.into());
         }
         Ok(())
     }

@@ -11,7 +11,9 @@ use littleraft_core::{Apply, Entry, EntryKind, HardState, LogId, MemberId, Snaps
 
 use super::fixture::{Store, WorkerEnv, command, initial_snapshot_meta, outcome, snapshot_at};
 use crate::Pending;
-use crate::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
+use crate::error::{
+    FatalCause, FatalError, ProposeError, ReadError, StopReason, Unavailable, UnknownCause,
+};
 use crate::raw::Stager;
 use crate::runtime::channel::Sender;
 use crate::runtime::pending::Responder;
@@ -72,7 +74,9 @@ fn corrupt_command_is_not_applied() {
     let corrupt = Entry { payload: "propose!".into(), ..command(1, "proposed") };
     drop(apply(&queue, batch(corrupt)));
     env.tasks.run();
-    let [Report::Failed(StopReason::Storage(text))] = &env.reports.take_all()[..] else {
+    let [Report::Failed(StopReason::Failed(FatalError(FatalCause::Storage(text))))] =
+        &env.reports.take_all()[..]
+    else {
         panic!("applier should fail")
     };
     assert!(text.contains("at 1@1 does not match its checksum"), "{text}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{Cluster, ELECTION_TIMEOUT, FOREVER, SECOND};
-use crate::error::StopReason;
+use crate::error::FatalCause;
 use crate::status::Event;
 use crate::{Context, StateMachine};
 
@@ -55,7 +55,7 @@ fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
 
 fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
     let reason = cluster.nodes[node].status().stopped.expect("node should stop");
-    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::Diverged { .. })), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
 }
 

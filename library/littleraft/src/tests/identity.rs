@@ -10,7 +10,7 @@ use super::fixture::{
     initial_snapshot_meta, voter,
 };
 use crate::Replica;
-use crate::error::StopReason;
+use crate::error::FatalCause;
 use crate::status::Event;
 
 const NEW_DIRECTORY: u64 = 100;
@@ -93,7 +93,7 @@ fn another_directory_cannot_take_over_a_members_address() {
     assert!(!status.others_form_majority);
 
     cluster.heal();
-    assert_eq!(cluster.await_stop(3), StopReason::Replaced);
+    assert_eq!(cluster.await_stop(3), FatalCause::Replaced.into());
     cluster.restart(member);
     assert_eq!(cluster.propose(member, "x"), Ok(1));
 }
@@ -112,7 +112,7 @@ fn sole_initial_member_stops_after_a_second_bootstrap() {
     );
     let reason = cluster.await_stop(founder);
     let leader = cluster.leader();
-    assert!(matches!(reason, StopReason::ClusterConflict { .. }));
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::ClusterConflict { .. })));
     assert_eq!(cluster.propose(leader, "y"), Ok(2));
 }
 

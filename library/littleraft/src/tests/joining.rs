@@ -49,7 +49,7 @@ fn each_request_fails_at_its_deadline() {
     node.advance(SECOND - TICK);
     assert!(!short.is_ready());
     node.advance(TICK);
-    let joining = Unavailable::Joining(node.status().joining.unwrap().into());
+    let joining = Unavailable::Joining(node.status().joining.unwrap());
     assert_eq!(outcome(short), Err(joining.into()));
     node.replica.inbox().rejected("2", "other token");
     node.advance(REQUEST_TIMEOUT - SECOND);

@@ -33,7 +33,7 @@ fn time_out(cluster: &mut Cluster, node: usize, change: Change) -> MembersError 
 
 fn not_caught_up(node: usize) -> MembersError {
     let members = vec![id(node)];
-    let why = ChangeError::Lagging(id(node), None);
+    let why = crate::error::ChangeError(ChangeError::Lagging(id(node), None));
     MembersError::NotCaughtUp { members, why }
 }
 
@@ -116,7 +116,7 @@ fn add_reports_member_that_never_starts() {
 #[test]
 fn no_quorum_error_names_unreachable_members() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);
-    let text = MembersError::Rejected(error).to_string();
+    let text = MembersError::Rejected(crate::error::ChangeError(error)).to_string();
     let prefix = "there would be no quorum without replica 3, replica 5 (unreachable";
     assert!(text.starts_with(prefix), "{text}");
 }

@@ -9,7 +9,7 @@ use littleraft_wal::Disk;
 use super::fixture::{
     Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, TestDisk, id, initial_snapshot_meta, outcome,
 };
-use crate::error::{StartError, Unavailable};
+use crate::error::{FatalCause, StartError, Unavailable};
 use crate::runtime::host::TaskKind;
 use crate::storage::repairer::MemberFile;
 use crate::storage::stop_marker::StopMarker;
@@ -82,7 +82,7 @@ fn empty_mount_point_is_rejected_but_a_moved_directory_is_not() {
 
     disk.remove(&repairer.dir.join("members")).unwrap();
     let error = repairer.member_file().unwrap_err();
-    assert!(matches!(error, StartError::NotMounted { .. }), "{error}");
+    assert!(matches!(error.fatal_cause(), Some(FatalCause::NotMounted { .. })), "{error}");
 }
 
 #[test]

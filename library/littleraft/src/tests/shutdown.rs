@@ -1,7 +1,7 @@
 //! Application code that misbehaves while its replica stops.
 
 use super::fixture::{Node, SECOND, Settings, TestDisk, outcome};
-use crate::error::{StopReason, Unavailable};
+use crate::error::{FatalCause, Unavailable};
 
 #[test]
 fn waiting_in_a_callback_does_not_deadlock_the_shutdown() {
@@ -12,7 +12,7 @@ fn waiting_in_a_callback_does_not_deadlock_the_shutdown() {
         .status_when(move |status| status.stopped.is_some() && replica.stop().wait().is_ok());
     let stop = node.replica.stop();
     node.run();
-    assert!(matches!(outcome(condition), Err(StopReason::Panic(_))));
+    assert!(matches!(outcome(condition).unwrap_err().fatal_cause(), Some(FatalCause::Panic(_))));
     assert_eq!(outcome(stop), Ok(()));
 }
 

@@ -3,7 +3,7 @@
 use littleraft_core::LogId;
 
 use super::fixture::{Journal, Store, WorkerEnv, initial_snapshot_meta, snapshot_at};
-use crate::error::StartError;
+use crate::error::{FatalCause, StartError};
 use crate::raw::RawStateMachine;
 use crate::storage::Storage;
 use crate::storage::reconcile::reconcile;
@@ -23,12 +23,12 @@ fn imported_state_belongs_to_one_cluster() {
     let open = || WorkerEnv::new().storage;
     let mut store = Store { data: vec![1], ..Store::default() };
     let error = start(&mut open(), 1, &mut store).unwrap_err();
-    assert!(matches!(error, StartError::ExistingState), "{error}");
+    assert!(matches!(error.fatal_cause(), Some(FatalCause::ExistingState)), "{error}");
     let mut storage = open();
     storage.import(&mut store, &initial_snapshot_meta(1, 3).membership).unwrap();
     start(&mut storage, 1, &mut store).unwrap();
     let error = start(&mut open(), 2, &mut store).unwrap_err();
-    assert!(matches!(error, StartError::ForeignState), "{error}");
+    assert!(matches!(error.fatal_cause(), Some(FatalCause::ForeignState)), "{error}");
 }
 
 /// The snapshot is the only copy of an in-memory state, and the import deletes it.

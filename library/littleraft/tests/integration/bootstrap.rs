@@ -1,8 +1,10 @@
 //! How the initial members create a cluster, and when they must not.
 
 use littleraft::Builder;
-use littleraft::error::{JoinError, JoinRejection, ProposeError, ReadError, Unavailable};
+use littleraft::error::{ProposeError, ReadError, Unavailable};
+use littleraft::internal::JoinCause;
 use littleraft::request::ProposeOptions;
+use littleraft_core::join::JoinRejection;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, commands, with_short_timeout,
@@ -16,7 +18,7 @@ fn bootstrap_waits_for_all_initial_members() {
         let majority = [1, 2].map(|id| hosts.start(hosts.initial(id, 3)));
         let proposed = majority[1].propose(FIRST.into());
         for replica in &majority {
-            await_joining(replica, &JoinError::MissingMembers(vec![3.into()]));
+            await_joining(replica, &JoinCause::MissingMembers(vec![3.into()]));
             assert_eq!(replica.status().cluster_id, None);
             assert!(!replica.started().is_ready());
         }
@@ -99,11 +101,11 @@ fn wiped_majority_does_not_bootstrap_again() {
         hosts.wipe(id);
         hosts.start(hosts.initial(id, 3))
     });
-    await_joining(&wiped[0], &JoinError::MissingMembers(vec![3.into()]));
+    await_joining(&wiped[0], &JoinCause::MissingMembers(vec![3.into()]));
 
     let _third = hosts.start(hosts.initial(3, 3));
     for replica in &wiped {
-        await_joining(replica, &JoinError::ExistingCluster(hosts.address(3).into()));
+        await_joining(replica, &JoinCause::ExistingCluster(hosts.address(3).into()));
         assert_eq!(replica.status().cluster_id, None);
     }
     hosts.assert_data_is_kept(3);

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use littleraft::error::{ProposeError, ReadError, StopReason};
-use littleraft::internal::{DigestCommand, ReplicatedState, Sessions};
+use littleraft::error::{ProposeError, ReadError};
+use littleraft::internal::{DigestCommand, FatalCause, ReplicatedState, Sessions};
 use littleraft::raw::{self, Bytes, Encoding, LibraryState, LogId, Snapshot};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
@@ -14,7 +14,7 @@ use littleraft_core::{Codec, Entry, EntryKind, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::Hosts;
-use crate::common::{short_timing, stop, test_config, until_some, wait};
+use crate::common::{short_timing, stop, stop_failure, test_config, until_some, wait};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -93,7 +93,7 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
         assert!(status.applied <= applied, "injected panic");
         false
     });
-    assert!(matches!(wait(condition), Err(StopReason::Panic(_))));
+    assert!(matches!(stop_failure(&wait(condition)), FatalCause::Panic(_)));
     assert_eq!(wait(replica.read(|_| ())), Ok(()));
     assert_eq!(wait(replica.stop()), Ok(()));
 }
@@ -105,7 +105,10 @@ fn panic_in_a_timer_names_its_entry() {
     let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
     let set = wait(set).unwrap();
     let reason = until_some("the replica stops", || replica.status().stopped);
-    assert!(matches!(reason, StopReason::Command { index, .. } if index > set.index), "{reason}");
+    assert!(
+        matches!(reason.fatal_cause(), Some(FatalCause::Command { index, .. }) if *index > set.index),
+        "{reason}"
+    );
     stop([replica]);
 
     let replica = start(&hosts);
@@ -133,7 +136,7 @@ fn retry_with_another_encoding_is_reported_as_applied() {
     let command = || Command::AddAll((0..100).map(|key| (key, 1)).collect());
     wait(replica.propose_with(command(), options)).unwrap();
     let error = wait(replica.propose_with(command(), options)).unwrap_err();
-    assert_eq!(error, ProposeError::SequenceReused { number: 1 });
+    assert!(matches!(error, ProposeError::SequenceReused { number: 1, .. }), "{error}");
     assert!(error.to_string().contains("already applied"), "{error}");
 }
 

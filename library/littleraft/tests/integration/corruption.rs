@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use littleraft::error::{StartError, StorageError};
+use littleraft::internal::{FatalCause, StorageError};
 use littleraft_tools::recover::inspect_cluster;
 use tempfile::TempDir;
 
@@ -20,7 +20,10 @@ fn zeroed_log_tail_is_detected_after_a_clean_stop() {
     stop([replica]);
     zero_from_first_command(&hosts.data(1).join(FIRST_SEGMENT));
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
-    assert!(matches!(error, StartError::Storage(StorageError::Corrupt(_))), "{error}");
+    assert!(
+        matches!(error.fatal_cause(), Some(FatalCause::Open(StorageError::Corrupt(_)))),
+        "{error}"
+    );
 }
 
 /// Copying the data directory of a running replica simulates a crash under write load.
@@ -62,8 +65,6 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     use std::os::unix::fs::symlink;
     use std::process::Command;
 
-    use littleraft::error::StopReason;
-
     use crate::common::{Journal, VirtualTime, await_start, members, test_builder, timing, wait};
 
     let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
@@ -89,7 +90,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         assert_eq!(wait(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
         let reason = until_some("the replica stops", || replica.status().stopped);
-        assert!(matches!(reason, StopReason::Corrupt(_)), "{reason}");
+        assert!(matches!(reason.fatal_cause(), Some(FatalCause::Corrupt(_))), "{reason}");
         stop([replica]);
     }
 }

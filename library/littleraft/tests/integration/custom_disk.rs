@@ -4,7 +4,8 @@ use std::path::Path;
 
 use littleraft::Builder;
 use littleraft::disk::{Disk, MemoryDisk};
-use littleraft::error::{StartError, StorageError};
+use littleraft::error::StartError;
+use littleraft::internal::{FatalCause, StorageError};
 use littleraft::raw::RawStateMachine;
 use littleraft::transport::MemoryCluster;
 use littleraft_test_support::{FaultyDisk, Watchdog};
@@ -13,7 +14,7 @@ use tempfile::TempDir;
 use crate::common::durable::{self, Counter};
 use crate::common::hosts::{FIRST, await_healthy, commands};
 use crate::common::{
-    Journal, Journals, VirtualTime, await_joined, stop, test_builder, timing, wait,
+    Journal, Journals, VirtualTime, await_joined, start_failure, stop, test_builder, timing, wait,
 };
 
 fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
@@ -69,7 +70,7 @@ fn stop_marker_is_read_from_the_custom_disk() {
     disk.create_dir(Path::new("data")).unwrap();
     disk.replace_file(Path::new("data/diverged"), b"5").unwrap();
     let started = alone(disk).data_dir("data").start(Journal::default);
-    assert!(matches!(started, Err(StartError::Blocked { .. })), "{started:?}");
+    assert!(matches!(start_failure(&started), FatalCause::Blocked { .. }), "{started:?}");
 }
 
 #[test]
@@ -105,5 +106,8 @@ fn durable_state_machine_is_not_repaired() {
     assert!(dir.path().join("3/state").is_dir() && !manifest.exists());
     disk.replace_file(&manifest, b"corrupt").unwrap();
     let started = start(3);
-    assert!(matches!(started, Err(StartError::Storage(StorageError::Corrupt(_)))), "{started:?}");
+    assert!(
+        matches!(start_failure(&started), FatalCause::Open(StorageError::Corrupt(_))),
+        "{started:?}"
+    );
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use littleraft::config::Config;
-use littleraft::error::{StartError, StopReason};
+use littleraft::error::StartError;
+use littleraft::internal::FatalCause;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -132,10 +133,10 @@ fn stop_survives_a_restart_without_self_healing() {
     let new = cluster.start(1, NEW);
     let old = [2, 3].map(|id| cluster.start(id, OLD));
     let reason = write_until(&old[0], || new.status().stopped);
-    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::Diverged { .. })), "{reason}");
     assert!(new.status().digest_mismatch.unwrap().is_outvoted);
     stop([new]);
     let error = cluster.try_start(cluster.hosts.initial(1, 3), NEW).unwrap_err();
-    assert!(matches!(error, StartError::Blocked { .. }), "{error}");
+    assert!(matches!(error.fatal_cause(), Some(FatalCause::Blocked { .. })), "{error}");
     assert!(error.to_string().contains("only if the other members"), "{error}");
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use littleraft::error::StopReason;
+use littleraft::internal::FatalCause;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::{Context, Replica};
@@ -89,7 +89,7 @@ fn flipped_bit_stops_leader() {
     states[index].fetch_xor(1 << 40, Ordering::SeqCst);
     trigger_comparison(other);
     let reason = await_stop(leader);
-    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::Diverged { .. })), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
 
     // A diverged leader transfers leadership before it stops.

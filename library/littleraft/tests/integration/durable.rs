@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use littleraft::config::Timing;
-use littleraft::error::{ProposeError, StartError, UnknownCause};
+use littleraft::error::{ProposeError, StartError, StopReason, UnknownCause};
+use littleraft::internal::FatalCause;
 use littleraft::status::State;
 use littleraft_tools::recover::inspect_cluster;
 use tempfile::TempDir;
@@ -104,7 +105,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         all.iter().map(|path| std::fs::read(path).expect("file should be readable")).collect();
     for _ in 0..2 {
         let error = start().expect_err("start should fail without an intact snapshot");
-        assert!(matches!(error, StartError::CorruptState(_)), "{error}");
+        assert!(matches!(error.fatal_cause(), Some(FatalCause::UnusableState(_))), "{error}");
         let text = error.to_string();
         assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
         let names_file = all.iter().any(|path| text.contains(path.to_str().unwrap()));
@@ -187,7 +188,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let result = wait(replica.propose("panic".into()));
     assert_eq!(result, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until_some("the replica stops", || replica.status().stopped);
-    assert!(reason.is_failure());
+    assert!(matches!(reason, StopReason::Failed(_)), "{reason}");
     let text = "the state machine panicked at entry 4: injected panic; restart with a corrected \
                 binary, or restore the cluster to a point before that entry";
     assert_eq!(reason.to_string(), text);

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use littleraft::Replica;
 use littleraft::disk::{MemoryDisk, RealDisk};
-use littleraft::error::{StartError, StorageError};
+use littleraft::error::StartError;
+use littleraft::internal::{FatalCause, StorageError};
 use littleraft::status::State;
 use littleraft_test_support::copy_dir;
 use tempfile::TempDir;
@@ -154,7 +155,10 @@ fn state_ahead_of_its_own_log_is_corruption() {
     add_one(2);
 
     let error = start(&old_log).map(drop).expect_err("the log should be too short");
-    assert!(matches!(error, StartError::Storage(StorageError::Corrupt(_))), "{error}");
+    assert!(
+        matches!(error.fatal_cause(), Some(FatalCause::Open(StorageError::Corrupt(_)))),
+        "{error}"
+    );
     let without_log = start(&dir.path().join("new"));
     assert!(matches!(without_log, Err(StartError::StateWithoutLog)), "{without_log:?}");
 }

@@ -1,10 +1,11 @@
 //! Replicas that start before their cluster is known, and are then initialized or added.
 
 use littleraft::Replica;
-use littleraft::error::{JoinError, JoinRejection, MembersError, StartError, Unavailable};
+use littleraft::error::{MembersError, StartError, Unavailable};
+use littleraft::internal::JoinCause;
 use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
-use littleraft_core::join::JoinOutcome;
+use littleraft_core::join::{JoinOutcome, JoinRejection};
 use littleraft_core::message::Body;
 use littleraft_tools::recover::{Recovery, recover_cluster};
 
@@ -29,13 +30,13 @@ fn request_on_an_idle_replica_times_out_with_a_reason() {
     let hosts = Hosts::new();
     let replica = hosts.start(with_short_timeout(hosts.idle(1)));
     let proposed = wait(replica.propose("a".into()));
-    let idle = || Unavailable::Joining(JoinError::Idle.into());
+    let idle = || Unavailable::Joining(JoinCause::Idle.into());
     assert_eq!(proposed, Err(idle().into()));
     assert_eq!(wait(replica.read(|_| ())), Err(idle().into()));
     let change = MemberChange::new().remove(2).timeout(SHORT_TIMEOUT);
     assert_eq!(wait(replica.change_members(change)), Err(idle().into()));
     assert_eq!(wait(replica.transfer_leadership(None)), Err(Unavailable::NoLeader.into()));
-    assert_eq!(replica.status().joining, Some(JoinError::Idle));
+    assert_eq!(replica.status().joining, Some(JoinCause::Idle.into()));
     assert_eq!(wait(replica.stop()), Ok(()));
 }
 
@@ -65,7 +66,7 @@ fn wrong_initial_members_can_be_corrected() {
         "{error}"
     );
     drop(second.initialize(hosts.members(3)));
-    await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
+    await_joining(&first, &JoinCause::MissingMembers(vec![3.into()]));
     wait(second.initialize(hosts.members(2))).unwrap();
     assert_eq!(second.status().membership.members.len(), 2);
 }
@@ -82,7 +83,7 @@ fn initialize_after_a_lost_volume_rejoins() {
     let first = hosts.start(hosts.idle(1));
     let initialized = first.initialize(hosts.members(3));
     let proposed = first.propose("next".into());
-    await_joining(&first, &JoinError::MissingMembers(vec![2.into(), 3.into()]));
+    await_joining(&first, &JoinCause::MissingMembers(vec![2.into(), 3.into()]));
     hosts.hub().heal();
     wait(initialized).unwrap();
     assert_eq!(wait(proposed), Ok(2));

@@ -4,16 +4,20 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use littleraft::error::{JoinError, JoinRejection, StartError, StopReason};
+use littleraft::error::StartError;
+use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
+use littleraft_core::join::JoinRejection;
 use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{
-    Hosts, await_rejection, await_status, await_voters, commands, with_token,
+    Hosts, await_rejection, await_status, await_voters, commands, join_cause, with_token,
 };
 use crate::common::store::{Mode, Store, total};
-use crate::common::{Journal, TIMEOUT, await_joined, stop, test_config, time, until_some, wait};
+use crate::common::{
+    Journal, TIMEOUT, await_joined, start_failure, stop, test_config, time, until_some, wait,
+};
 
 /// Bootstraps a cluster of three, with an imported total of 100.
 fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
@@ -26,7 +30,7 @@ fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
 #[track_caller]
 fn assert_existing_state(hosts: &Hosts, builder: Builder<Store>, mode: Mode) {
     let started = hosts.try_start_store(builder, mode);
-    assert!(matches!(started, Err(StartError::ExistingState)), "{started:?}");
+    assert!(matches!(start_failure(&started), FatalCause::ExistingState), "{started:?}");
 }
 
 #[test]
@@ -121,7 +125,8 @@ fn interrupted_import_is_rejected_until_it_is_repeated() {
         stop([first]);
 
         match hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand) {
-            Err(StartError::ExistingState) if !has_committed => {}
+            Err(error)
+                if !has_committed && error.fatal_cause() == Some(&FatalCause::ExistingState) => {}
             Err(StartError::StateWithoutLog) if has_committed => {}
             other => panic!("unexpected outcome: {other:?}"),
         }
@@ -200,7 +205,7 @@ fn diverged_importer_rejoins_after_it_is_wiped() {
         let stopped = first.status_when(|status| status.stopped.is_some());
         time::timeout(TIMEOUT / 6, stopped)?.unwrap().stopped
     });
-    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::Diverged { .. })), "{reason}");
     assert_eq!([&second, &third].map(total), [100; 2]);
     stop([first]);
     hosts.delete_data(1);
@@ -239,7 +244,7 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     // The witness still has the old cluster, so the member file blocks the import.
     let start_first = || hosts.start_store(hosts.initial(1, 1).import());
     let first = start_first();
-    await_status(&first, |status| matches!(status.joining, Some(JoinError::FormerMembers(..))));
+    await_status(&first, |status| matches!(join_cause(status), Some(JoinCause::FormerMembers(..))));
     stop([first]);
     fs::remove_file(hosts.member_file(1)).unwrap();
     let first = start_first();

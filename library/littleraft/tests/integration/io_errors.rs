@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 
 use littleraft::disk::MemoryDisk;
-use littleraft::error::{ProposeError, StopReason, Unavailable};
+use littleraft::error::{ProposeError, Unavailable};
+use littleraft::internal::FatalCause;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -17,7 +18,8 @@ use tempfile::TempDir;
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::is_compacted;
 use crate::common::{
-    TIMEOUT, VirtualTime, prepared, stop, test_builder, test_config, time, timing, until_some, wait,
+    TIMEOUT, VirtualTime, prepared, stop, stop_failure, test_builder, test_config, time, timing,
+    until_some, wait,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -238,8 +240,10 @@ fn corruption_and_failed_sync_stop_the_replica() {
         until_some("the replica to stop", || replica.status().stopped);
         let reason = wait(replica.stop());
         match kind {
-            ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::CorruptState(_)))),
-            _ => assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}"),
+            ErrorKind::InvalidData => {
+                assert!(matches!(stop_failure(&reason), FatalCause::CorruptState(_)))
+            }
+            _ => assert!(matches!(stop_failure(&reason), FatalCause::Machine(_)), "{reason:?}"),
         }
     }
 }

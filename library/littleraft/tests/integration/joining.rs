@@ -2,7 +2,8 @@
 
 use std::net::TcpListener;
 
-use littleraft::error::{JoinError, JoinRejection, StartError, Unavailable};
+use littleraft::error::{JoinErrorKind, StartError, Unavailable};
+use littleraft::internal::JoinCause;
 use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
 
@@ -13,9 +14,9 @@ use crate::common::{Journal, stop, wait};
 
 /// Returns the reason for which the leader permanently rejects a replica.
 #[track_caller]
-fn rejection(hosts: &Hosts, joiner: Builder<Journal>) -> JoinRejection {
+fn rejection(hosts: &Hosts, joiner: Builder<Journal>) -> JoinErrorKind {
     match hosts.try_start(joiner) {
-        Err(StartError::NotAccepted { reason, .. }) => reason,
+        Err(StartError::NotAccepted(error)) => error.kind(),
         other => panic!("unexpected outcome: {other:?}"),
     }
 }
@@ -76,7 +77,7 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
     let second = hosts.start(hosts.builder(2).join(&addresses));
     let started = second.started();
     let proposed = second.propose(FIRST.into());
-    await_joining(&second, &JoinError::NoReply(addresses.into()));
+    await_joining(&second, &JoinCause::NoReply(addresses.into()));
     assert!(!started.is_ready());
 
     let _first = hosts.start(hosts.initial(1, 1));
@@ -92,7 +93,7 @@ fn joiner_learns_the_id_that_is_listed_at_its_address() {
     let change = MemberChange::new().add(7, hosts.address(2));
     wait(first.change_members(change.no_wait_for_promotion())).unwrap();
     let reason = rejection(&hosts, hosts.joining(2, 1));
-    assert_eq!(reason, JoinRejection::AddressOf(7.into()));
+    assert_eq!(reason, JoinErrorKind::OtherId(7.into()));
 
     // The data directory has no cluster yet, so it may change its replica id.
     let start = || hosts.start(hosts.builder_on(2, 7).join([hosts.address(1)]));
@@ -115,13 +116,13 @@ fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
     hosts.try_start(hosts.joining(2, 1)).unwrap();
     add_learner(&hosts, &first, 3);
     let elsewhere = hosts.builder_on(5, 3).join([hosts.address(1)]);
-    assert_eq!(rejection(&hosts, staging(elsewhere)), JoinRejection::Token);
+    assert_eq!(rejection(&hosts, staging(elsewhere)), JoinErrorKind::OtherToken);
     hosts.try_start(staging(hosts.joining(3, 1))).unwrap();
 
     // The token of the contacted member does not matter.
     for contact in 1..=3 {
         let reason = rejection(&hosts, staging(hosts.joining(4, contact)));
-        assert_eq!(reason, JoinRejection::Token);
+        assert_eq!(reason, JoinErrorKind::OtherToken);
     }
     assert_eq!(first.status().membership.members.len(), 3);
     hosts.try_start(with_token(hosts.joining(4, 3), "production")).unwrap();

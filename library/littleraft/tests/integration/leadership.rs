@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use littleraft::error::{JoinError, ProposeError, StopReason};
+use littleraft::error::{ProposeError, StopReason};
+use littleraft::internal::JoinCause;
 use littleraft::status::State;
 
 use crate::common::hosts::{Hosts, await_joining, make_leader};
@@ -96,7 +97,7 @@ fn cancelled_wait_does_not_keep_an_idle_replica_running() {
     let weak = builder.weak_replica();
     // `Hosts::start` would keep another handle.
     let replica = builder.start(Journal::default).unwrap();
-    await_joining(&replica, &JoinError::Idle);
+    await_joining(&replica, &JoinCause::Idle);
 
     drop(replica.leadership());
     let handle = replica.clone();

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use littleraft::error::{JoinError, StartError};
+use littleraft::error::StartError;
+use littleraft::internal::JoinCause;
 use littleraft::{Builder, Replica};
 use littleraft_test_support::copy_dir;
 
@@ -61,7 +62,7 @@ fn member_file_of_an_unrelated_cluster_only_blocks_a_bootstrap() {
     hosts.await_report(3, "ignoring cluster");
     await_joining(
         &third,
-        &JoinError::FormerMembers(vec![1.into(), 2.into()], hosts.member_file(3)),
+        &JoinCause::FormerMembers(vec![1.into(), 2.into()], hosts.member_file(3)),
     );
     stop([third]);
     fs::remove_file(hosts.member_file(3)).unwrap();

@@ -3,7 +3,8 @@
 use std::io::{self, Read};
 
 use littleraft::disk::RealDisk;
-use littleraft::error::{ProposeError, StopReason, UnknownCause};
+use littleraft::error::{ProposeError, UnknownCause};
+use littleraft::internal::FatalCause;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -13,7 +14,7 @@ use littleraft::{Context, Replica};
 use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::Hosts;
 use crate::common::log::offline_log;
-use crate::common::{Journal, prepared, response, stop, until_some, wait};
+use crate::common::{Journal, prepared, response, stop, stop_failure, until_some, wait};
 
 /// Starts one of three replicas, which panics on the command `panic` unless it is corrected.
 fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
@@ -24,8 +25,8 @@ fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
 /// Waits until the replica has stopped at a poison entry, and returns the index of that entry.
 fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
     until_some("the replica stops", || replica.status().stopped);
-    match wait(replica.stop()) {
-        Err(StopReason::Command { index, .. }) => index,
+    match stop_failure(&wait(replica.stop())) {
+        FatalCause::Command { index, .. } => *index,
         other => panic!("unexpected stop result: {other:?}"),
     }
 }

@@ -4,8 +4,10 @@ use std::fs;
 
 use littleraft::config::Timing;
 use littleraft::disk::MemoryDisk;
-use littleraft::error::{JoinRejection, StartError, StopReason};
+use littleraft::error::StartError;
+use littleraft::internal::FatalCause;
 use littleraft::membership::MemberChange;
+use littleraft_core::join::JoinRejection;
 use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{
@@ -14,7 +16,8 @@ use crate::common::hosts::{
 };
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Journal, Journals, TIMEOUT, await_joined, stop, test_config, timing, until_some, wait,
+    Journal, Journals, TIMEOUT, await_joined, start_failure, stop, test_config, timing, until_some,
+    wait,
 };
 
 #[test]
@@ -111,7 +114,7 @@ fn wiped_member_rejoins_only_with_the_token_or_without_any() {
     await_rejection(&third, &JoinRejection::Token);
     stop([third]);
     let error = hosts.try_start(with_token(hosts.joining(3, 1), "staging")).unwrap_err();
-    assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
+    assert!(matches!(error, StartError::NotAccepted(_)), "{error}");
     await_healthy(&hosts.start(hosts.joining(3, 1)));
 }
 
@@ -145,7 +148,7 @@ fn replaced_volume_that_returns_stops() {
     stop([third]);
 
     let returned = hosts.start(hosts.initial(3, 3).data_dir(hosts.data(4)));
-    assert_eq!(await_stop(&returned), StopReason::Replaced);
+    assert_eq!(await_stop(&returned), FatalCause::Replaced.into());
     stop([returned]);
     hosts.assert_data_is_kept(4);
     await_healthy(&hosts.start(hosts.initial(3, 3)));
@@ -208,5 +211,5 @@ fn state_does_not_start_with_the_log_of_another_cluster() {
     run_alone(&hosts);
     copy_dir(&hosts.state(2), &hosts.state(1));
     let started = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand);
-    assert!(matches!(started, Err(StartError::ForeignState)), "{started:?}");
+    assert!(matches!(start_failure(&started), FatalCause::ForeignState), "{started:?}");
 }

@@ -1,9 +1,10 @@
 //! Bootstrapping a new cluster from a backup.
 
 use littleraft::Replica;
-use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
 use littleraft::raw::{DurableStateMachine, Encoding};
+use littleraft_core::join::JoinRejection;
 use littleraft_core::message::Body;
 use littleraft_test_support::copy_dir;
 use littleraft_tools::RecoverError;
@@ -12,7 +13,7 @@ use littleraft_tools::restore::{Restoration, restore_cluster};
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_joining, await_rejection, await_voters, with_token};
 use crate::common::store::{Mode, Store, total};
-use crate::common::{stop, wait};
+use crate::common::{start_failure, stop, wait};
 
 const TOKEN: &str = "ours";
 /// The total in the backup, plus the first command.
@@ -43,7 +44,7 @@ fn restored_state_reaches_initial_and_new_members() {
     assert_eq!(clusters, [clusters[0]; 3]);
 
     let [first, second] = [1, 2].map(|id| start(&hosts, id));
-    await_joining(&first, &JoinError::IncompleteRestore(vec![3.into()]));
+    await_joining(&first, &JoinCause::IncompleteRestore(vec![3.into()]));
     let replicas = [first, second, start(&hosts, 3)];
     assert_eq!(wait(replicas[0].propose(1)), Ok(RESTORED + 1));
     assert_eq!(replicas.each_ref().map(total), [RESTORED + 1; 3]);
@@ -68,7 +69,7 @@ fn restored_founder_sends_the_backup_to_empty_members() {
         hosts.delete_data(host);
     }
     let [second, third] = [2, 3].map(|id| start(&hosts, id));
-    let former = JoinError::FormerMembers(vec![1.into()], hosts.member_file(2));
+    let former = JoinCause::FormerMembers(vec![1.into()], hosts.member_file(2));
     await_joining(&second, &former);
 
     let cluster = restore(&hosts, 1, 3, "backup");
@@ -103,7 +104,7 @@ fn members_restored_from_different_states_reject_each_other() {
     let [first, second, third] = [1, 2, 3].map(|id| start(&hosts, id));
     let by = 3.into();
     let reason = JoinRejection::OtherSettings;
-    await_joining(&first, &JoinError::Rejected { by, reason });
+    await_joining(&first, &JoinCause::Rejected { by, reason });
     assert!(!second.started().is_ready() && !third.started().is_ready());
 
     stop([third]);
@@ -144,7 +145,7 @@ fn restored_state_does_not_start_with_the_log_of_another_cluster() {
     restore(&hosts, 2, 2, "backup");
     copy_dir(&hosts.state(2), &hosts.state(1));
     let started = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand);
-    assert!(matches!(started, Err(StartError::ForeignState)), "{started:?}");
+    assert!(matches!(start_failure(&started), FatalCause::ForeignState), "{started:?}");
 }
 
 #[test]

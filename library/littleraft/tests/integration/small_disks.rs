@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use littleraft::error::{StartError, StorageError, Unavailable};
+use littleraft::error::Unavailable;
+use littleraft::internal::{FatalCause, StorageError};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_test_support::FaultyDisk;
@@ -162,7 +163,10 @@ fn only_snapshot_is_kept_while_it_is_unreadable() {
     std::fs::remove_file(&hosts.snapshots(1)[0]).unwrap();
     disk.unreadable = hosts.snapshots(1).pop();
     let error = hosts.try_start(journal_on(&hosts, &disk)).unwrap_err();
-    assert!(matches!(error, StartError::Storage(StorageError::Fatal(_))), "{error}");
+    assert!(
+        matches!(error.fatal_cause(), Some(FatalCause::Open(StorageError::Fatal(_)))),
+        "{error}"
+    );
     disk.unreadable = None;
     assert_eq!(commands(&hosts.start(journal_on(&hosts, &disk))), [FIRST, "second"]);
 }

@@ -1,13 +1,13 @@
 //! Clusters that have grown from one initial member, which has nobody to consult after a disk loss.
 
 use littleraft::Replica;
-use littleraft::error::{JoinError, StartError, StopReason};
+use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands, remove,
 };
-use crate::common::{Journal, stop, until_some, wait};
+use crate::common::{Journal, stop, stop_failure, until_some, wait};
 
 /// Grows a cluster from one member to three, and stops it.
 fn grow_and_stop(hosts: &Hosts) {
@@ -35,7 +35,7 @@ fn wiped_sole_initial_member_does_not_bootstrap_again() {
     grow_and_stop(&hosts);
     hosts.delete_data(1);
     let first = hosts.start(hosts.initial(1, 1));
-    let former = JoinError::FormerMembers(vec![2.into(), 3.into()], hosts.member_file(1));
+    let former = JoinCause::FormerMembers(vec![2.into(), 3.into()], hosts.member_file(1));
     await_joining(&first, &former);
     let [_second, third] = start_others(&hosts);
     await_healthy(&first);
@@ -57,11 +57,11 @@ fn wiped_first_member_stops_its_duplicate_cluster() {
     let [second, _third] = start_others(&hosts);
     await_stop(&duplicate);
     let stopped = wait(duplicate.stop());
-    assert!(matches!(stopped, Err(StopReason::ClusterConflict { .. })), "{stopped:?}");
+    assert!(matches!(stop_failure(&stopped), FatalCause::ClusterConflict { .. }), "{stopped:?}");
     assert_eq!(commands(&second), [FIRST]);
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
     assert!(
-        matches!(error, StartError::Blocked { reason: StopReason::ClusterConflict { .. }, .. }),
+        matches!(error.fatal_cause(), Some(FatalCause::Blocked { reason, .. }) if matches!(**reason, FatalCause::ClusterConflict { .. })),
         "{error}"
     );
     hosts.assert_data_is_kept(1);
@@ -81,7 +81,7 @@ fn first_member_of_a_grown_duplicate_stops() {
 
     let original = start_others(&hosts);
     let reason = await_stop(&duplicate);
-    assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::ClusterConflict { .. })), "{reason}");
     assert_eq!(original.each_ref().map(commands), [[FIRST]; 2]);
 }
 
@@ -107,7 +107,7 @@ fn duplicate_stops_if_its_first_member_is_added_again() {
     // At its plain name, it bootstraps without waiting for a ping.
     let duplicate = hosts.start(hosts.initial(1, 1));
     let reason = await_stop(&duplicate);
-    assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::ClusterConflict { .. })), "{reason}");
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! A member that is alone, and restarts with another address and another token.
 
-use littleraft::error::{JoinError, JoinRejection, StartError, StopReason};
+use littleraft::error::StartError;
+use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
+use littleraft_core::join::JoinRejection;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, await_stop, commands, propose,
@@ -83,7 +85,10 @@ fn duplicate_with_the_new_settings_stops() {
         assert_eq!(wait(duplicate.propose("duplicate".into())), Ok(1));
         let _others = start_others(&hosts);
         let reason = await_stop(&duplicate);
-        assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
+        assert!(
+            matches!(reason.fatal_cause(), Some(FatalCause::ClusterConflict { .. })),
+            "{reason}"
+        );
     }
 }
 
@@ -93,7 +98,7 @@ fn member_file_has_the_new_settings() {
     move_grow_and_stop(&hosts);
     hosts.delete_data(1);
     let first = hosts.start(moved(&hosts, 1));
-    let former = JoinError::FormerMembers(vec![2.into(), 3.into()], hosts.member_file(1));
+    let former = JoinCause::FormerMembers(vec![2.into(), 3.into()], hosts.member_file(1));
     await_joining(&first, &former);
     let _others = start_others(&hosts);
     await_healthy(&first);
@@ -181,7 +186,7 @@ fn duplicate_with_a_wildcard_address_stops() {
     propose(&duplicate, "duplicate");
     let _others = start_others();
     let reason = await_stop(&duplicate);
-    assert!(matches!(reason, StopReason::ClusterConflict { .. }), "{reason}");
+    assert!(matches!(reason.fatal_cause(), Some(FatalCause::ClusterConflict { .. })), "{reason}");
 }
 
 #[test]
@@ -193,7 +198,7 @@ fn wildcard_address_is_accepted_until_a_member_is_added() {
     let error = wait(first.change_members(change)).unwrap_err();
     assert!(error.to_string().contains("wildcard"), "{error}");
     let error = hosts.try_start(hosts.joining(2, 1)).unwrap_err();
-    assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
+    assert!(matches!(error, StartError::NotAccepted(_)), "{error}");
     assert!(error.to_string().contains("wildcard"), "{error}");
 
     // The member uses its recorded address, even if its settings still have the wildcard.

@@ -3,7 +3,8 @@
 use std::fs;
 use std::sync::atomic::Ordering;
 
-use littleraft::error::{ProposeError, StopReason};
+use littleraft::error::ProposeError;
+use littleraft::internal::FatalCause;
 use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
 use tempfile::TempDir;
@@ -25,7 +26,10 @@ fn command_that_the_store_has_committed_is_not_applied_again() {
     let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap();
     assert_eq!(total(&replica), CRASH);
     let retried = response(replica.propose_with(CRASH, options));
-    assert_eq!(retried, Err(ProposeError::ResponseDiscarded { number: 1 }));
+    assert!(
+        matches!(retried, Err(ProposeError::ResponseDiscarded { number: 1, .. })),
+        "{retried:?}"
+    );
     let options = ProposeOptions::new().request_id(session.next_request_id());
     assert_eq!(response(replica.propose_with(1, options)), Ok(CRASH + 1));
 }
@@ -47,7 +51,7 @@ fn fatal_error_stops_the_replica() {
     let replica = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand).unwrap();
     drop(replica.propose(FATAL));
     let reason = until_some("the stop", || replica.status().stopped);
-    assert_eq!(reason, StopReason::Machine("fsync failed".into()));
+    assert_eq!(reason, FatalCause::Machine("fsync failed".into()).into());
 }
 
 #[test]

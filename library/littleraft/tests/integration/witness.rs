@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use littleraft::disk::{MemoryDisk, RealDisk};
-use littleraft::error::{ChangeError, JoinRejection, MembersError, StartError, TransferError};
+use littleraft::error::{ChangeErrorKind, MembersError, StartError, TransferError};
 use littleraft::membership::{MemberChange, ReplicaId, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
+use littleraft_core::join::JoinRejection;
 use littleraft_core::{HardState, Identity, LogId, Member, Membership, SnapshotMeta, Write};
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, recover_cluster};
@@ -140,28 +141,31 @@ fn witness_cannot_become_leader_or_only_voter() {
     let hosts = Hosts::new();
     let ([leader, _other], witness) = start_cluster(&hosts);
     propose(&leader, 1);
-    let id = ReplicaId(WITNESS);
+
     let to = |id: u64| wait(leader.transfer_leadership(Some(ReplicaId(id))));
     assert!(matches!(to(WITNESS), Err(TransferError::Invalid(text)) if text.contains("a witness")));
     assert!(
         matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a voter"))
     );
     let new_change = MemberChange::new;
-    for (change, error, text) in [
+    for (change, kind, text) in [
         (
             new_change().set_priority(WITNESS, 1),
-            ChangeError::Witness(id),
+            ChangeErrorKind::Other,
             "replica 3 is a witness and cannot become leader",
         ),
         (
             new_change().remove(1).demote(2),
-            ChangeError::NoVoters,
+            ChangeErrorKind::NoVoters,
             "keep a voter that is not a witness",
         ),
     ] {
         let rejected = wait(witness.change_members(change)).expect_err("change should be rejected");
         assert!(rejected.to_string().contains(text), "{rejected}");
-        assert_eq!(rejected, MembersError::Rejected(error));
+        assert!(
+            matches!(&rejected, MembersError::Rejected(why) if why.kind() == kind),
+            "{rejected}"
+        );
     }
 }
 
@@ -222,13 +226,13 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         .map(drop)
         .expect_err("a witness should not start as a full replica");
     assert!(
-        matches!(error, StartError::RoleMismatch { id: ReplicaId(3), is_witness: true }),
+        matches!(error, StartError::RoleMismatch { id: ReplicaId(3), is_witness: true, .. }),
         "{error}"
     );
     let error = hosts.idle(1).start_witness().and_then(await_start).map(drop);
     let error = error.expect_err("a full replica should not start as a witness");
     assert!(
-        matches!(error, StartError::RoleMismatch { id: ReplicaId(1), is_witness: false }),
+        matches!(error, StartError::RoleMismatch { id: ReplicaId(1), is_witness: false, .. }),
         "{error}"
     );
     let error = recover_cluster(hosts.data(3), &Recovery::accept_data_loss());

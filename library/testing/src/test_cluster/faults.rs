@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::select;
+use littleraft::error::StopReason;
 use littleraft::internal::Work;
 use littleraft::membership::Role;
 use littleraft::raw::RawStateMachine;
@@ -159,7 +160,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
         let groups = self.hosts.groups().into_iter();
         let mut reasons = groups.filter_map(|group| self.hosts.status(id, group)?.stopped);
-        let has_failed = reasons.any(|reason| reason.is_failure());
+        let has_failed = reasons.any(|reason| matches!(reason, StopReason::Failed(_)));
         has_failed && self.hosts.get(id).hardware.disk.has_failed_operation()
     }
 

@@ -92,7 +92,7 @@ pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
             ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > submitted.installs,
             ProposeError::Unavailable(ApplyPaused) => world.environment.apply_errors > 0,
             ProposeError::Unavailable(NoLeader | Rejected(_) | Joining(_)) => is_late,
-            ProposeError::TermMismatch { wanted, current } => {
+            ProposeError::TermMismatch { wanted, current, .. } => {
                 submitted.required_term == Some(wanted) && current != wanted
             }
             ProposeError::Unavailable(DiskFull) => world.faults.allows(Fault::FullDisk),

@@ -342,7 +342,7 @@ impl<M: Simulated> Clients<M> {
                 self.acknowledge(request);
             }
             // This error does not indicate whether an earlier attempt was applied.
-            Err(ProposeError::SessionExpired { session })
+            Err(ProposeError::SessionExpired { session, .. })
                 if self.max_sessions <= SMALL_SESSION_LIMIT =>
             {
                 self.reached.push("session expired");

@@ -1,7 +1,7 @@
 //! Scenario: a leader cannot read old data while the cluster needs it for a majority. It must keep
 //! running until the other members have returned, and must then be repaired.
 
-use littleraft::error::StopReason;
+use littleraft::internal::FatalCause;
 use littleraft::membership::ReplicaId;
 use littleraft_testing::internal::disk::SNAPSHOTS_DIR;
 
@@ -37,7 +37,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.log_event(format!("{id} cannot read a snapshot while {down:?} are down"));
     world.checks.record_loss(id);
     world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
-    let corruption = StopReason::CorruptState(SNAPSHOTS_DIR.into());
+    let corruption = FatalCause::CorruptState(SNAPSHOTS_DIR.into()).into();
     world.inject(id, |injector| injector.unreadable(corruption));
     run_for(world, 2 * SECOND)?;
     let has_stopped = world.hosts[&id].running.is_none();

@@ -2,10 +2,9 @@
 
 use std::io;
 
-use littleraft::error::{StartError, StorageError};
-use littleraft::internal::{Injector, persisted_meta};
+use littleraft::error::{JoinErrorKind, StartError};
+use littleraft::internal::{FatalCause, Injector, StorageError, persisted_meta};
 use littleraft::raw::Kind;
-use littleraft_core::join::JoinRejection;
 use littleraft_core::{Raft, SnapshotMeta};
 use littleraft_testing::internal::disk::Failure;
 use littleraft_testing::internal::executor::TaskId;
@@ -155,12 +154,11 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn handle_start_error(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
         let is_corrupt = matches!(
-            error,
-            StartError::Storage(StorageError::Corrupt(_)) | StartError::CorruptState(_)
+            error.fatal_cause(),
+            Some(FatalCause::Open(StorageError::Corrupt(_)) | FatalCause::UnusableState(_))
         );
         let needs_operator = is_corrupt && !self.hosts[&id].setup.is_self_healing;
-        let is_misplaced =
-            matches!(error, StartError::NotAccepted { reason: JoinRejection::OtherAddress(_), .. });
+        let is_misplaced = matches!(error, StartError::NotAccepted(why) if matches!(why.kind(), JoinErrorKind::OtherAddress(_)));
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if needs_operator && self.is_corrupted(id) {

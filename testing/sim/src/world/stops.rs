@@ -3,6 +3,7 @@
 use std::panic::resume_unwind;
 
 use littleraft::error::{StartError, StopReason};
+use littleraft::internal::FatalCause;
 
 use super::World;
 use crate::clock::MILLI;
@@ -30,10 +31,7 @@ impl<M: Simulated> World<'_, M> {
                 self.reach("replica stopped by a forged removal notice");
                 self.kill(id);
             }
-            StopReason::Removed
-            | StopReason::Replaced
-            | StopReason::ClusterConflict { .. }
-            | StopReason::ClusterLostEntries { .. } => self.handle_stop_by_peer(id, reason),
+            _ if is_caused_by_peer(reason) => self.handle_stop_by_peer(id, reason),
             _ => self.handle_failure(id, reason),
         }
         self.host(id).running = None;
@@ -61,7 +59,7 @@ impl<M: Simulated> World<'_, M> {
             }
             // The reason has already been checked.
             StartError::Stopped(_) if was_member => return,
-            StartError::NotAccepted { .. } => return self.handle_start_error(id, error),
+            StartError::NotAccepted(_) => return self.handle_start_error(id, error),
             _ if is_repairing => return self.abandon_repair(id, error),
             _ => return self.handle_start_error(id, error),
         }
@@ -72,7 +70,8 @@ impl<M: Simulated> World<'_, M> {
     }
 
     fn handle_stop_by_peer(&mut self, id: u64, reason: &StopReason) {
-        if matches!(reason, StopReason::Removed | StopReason::Replaced) {
+        let is_replaced = reason.fatal_cause() == Some(&FatalCause::Replaced);
+        if *reason == StopReason::Removed || is_replaced {
             self.check_removal(id);
         }
         let host = self.host(id);
@@ -86,7 +85,7 @@ impl<M: Simulated> World<'_, M> {
                 self.reach("replica removed");
             }
             // A delayed join request has taken its place while it was an unreachable replacement.
-            StopReason::Replaced => {
+            _ if is_replaced => {
                 self.log_event(format!("the operator wipes {id}"));
                 self.wipe_volume(id);
             }
@@ -106,12 +105,16 @@ impl<M: Simulated> World<'_, M> {
 
     /// Handles a member that stopped with an error.
     fn handle_failure(&mut self, id: u64, reason: &StopReason) {
-        let is_repairable = matches!(reason, StopReason::Corrupt(_) | StopReason::CorruptState(_));
+        let is_repairable = matches!(
+            reason.fatal_cause(),
+            Some(FatalCause::Corrupt(_) | FatalCause::CorruptState(_))
+        );
         if self.hosts[&id].disk.has_failed_operation() && !is_repairable {
             // It is restarted once its workers have finished.
             return self.record_fault();
         }
-        if self.disks.is_some() && matches!(reason, StopReason::Diverged { .. }) {
+        if self.disks.is_some() && matches!(reason.fatal_cause(), Some(FatalCause::Diverged { .. }))
+        {
             self.record_divergence(id);
         }
         self.handle_error(id, &reason.to_string(), is_repairable);
@@ -153,9 +156,18 @@ impl<M: Simulated> World<'_, M> {
     }
 }
 
+fn is_caused_by_peer(reason: &StopReason) -> bool {
+    use FatalCause::{ClusterConflict, ClusterLostEntries, Replaced};
+    *reason == StopReason::Removed
+        || matches!(
+            reason.fatal_cause(),
+            Some(Replaced | ClusterConflict { .. } | ClusterLostEntries { .. })
+        )
+}
+
 /// Fails the run if the replica has caught a panic, which no fault justifies.
 fn propagate_panic(reason: &StopReason) {
-    if matches!(reason, StopReason::Panic(_) | StopReason::Command { .. }) {
+    if matches!(reason.fatal_cause(), Some(FatalCause::Panic(_) | FatalCause::Command { .. })) {
         resume_unwind(Box::new(reason.to_string()));
     }
 }

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use littleraft::error::{StartError, StopReason};
+use littleraft::internal::FatalCause;
 use littleraft_core::MemberId;
 use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR};
 use littleraft_wal::Disk;
@@ -229,23 +230,26 @@ impl<M: Simulated> World<'_, M> {
         let is_mounted = self.hosts[&id].disk.is_mounted();
         let is_alone = self.initial_members.len() == 1 && self.member_file(id).is_none();
         let volume = self.volume(id);
-        let point = match error {
-            StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
+        let point = match error.fatal_cause() {
+            Some(FatalCause::NotMounted { .. }) if !is_mounted => "missing volume detected",
             _ if volume.owner.is_some_and(|owner| owner != id) => {
                 "volume of another member rejected"
             }
-            StartError::ForeignState if volume.is_foreign => "foreign state rejected at startup",
-            StartError::StateWithoutLog if is_alone => {
+            Some(FatalCause::ForeignState) if volume.is_foreign => {
+                "foreign state rejected at startup"
+            }
+            _ if is_alone && matches!(error, StartError::StateWithoutLog) => {
                 volume.needs_operator = true;
                 "state without a log or peers rejected"
             }
-            StartError::Blocked { reason: StopReason::Diverged { .. }, .. }
-                if volume.needs_operator =>
+            Some(FatalCause::Blocked { reason, .. })
+                if matches!(**reason, FatalCause::Diverged { .. }) && volume.needs_operator =>
             {
                 "diverged member refused to restart"
             }
-            StartError::Blocked { reason: StopReason::ClusterConflict { .. }, .. }
-                if volume.is_foreign || volume.needs_operator =>
+            Some(FatalCause::Blocked { reason, .. })
+                if matches!(**reason, FatalCause::ClusterConflict { .. })
+                    && (volume.is_foreign || volume.needs_operator) =>
             {
                 "duplicate cluster refused to restart"
             }
@@ -260,8 +264,8 @@ impl<M: Simulated> World<'_, M> {
     /// Checks a stop that a peer has caused. Only a replaced directory, or a replica of
     /// another cluster, may stop without corruption.
     pub(super) fn check_stop(&mut self, id: u64, reason: &StopReason) {
-        let is_conflict = matches!(reason, StopReason::ClusterConflict { .. });
-        if *reason == StopReason::Replaced {
+        let is_conflict = matches!(reason.fatal_cause(), Some(FatalCause::ClusterConflict { .. }));
+        if *reason == FatalCause::Replaced.into() {
             self.reach("replaced directory stopped");
             self.request_wipe(id);
         } else if is_conflict && !self.volume(id).is_foreign && !self.has_quorum_of_disks(None) {

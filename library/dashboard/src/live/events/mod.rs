@@ -7,6 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use littleraft::error::StopReason;
+use littleraft::internal::FatalCause;
 use littleraft::status::{Event, RaftEvent, State};
 
 use crate::frame::{Kind, PageEvent, Text};
@@ -48,7 +49,7 @@ fn without_error_text(event: &Event) -> Option<Text> {
         Event::Stopped(StopReason::Removed) => {
             ("has stopped, because it was removed", "已被移出集群，停止运行")
         }
-        Event::Stopped(StopReason::Replaced) => (
+        Event::Stopped(reason) if reason.fatal_cause() == Some(&FatalCause::Replaced) => (
             "has stopped, because another data directory has replaced its own",
             "的数据目录已被另一个数据目录取代，停止运行",
         ),
@@ -87,7 +88,7 @@ fn kind(event: &Event) -> Option<Kind> {
             Kind::Trouble
         }
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
-        Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
+        Event::Stopped(StopReason::Failed(_)) => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,
         // `Unreachable` events are skipped, because they repeat constantly and the dashboard
         // already marks unreachable members.

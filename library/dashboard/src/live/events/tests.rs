@@ -1,6 +1,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use littleraft::internal::FatalCause;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::LogId;
 use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, TransferReason, VoteRejection};
@@ -70,12 +71,12 @@ fn all_events() -> Vec<Event> {
     let reasons = [
         StopReason::Requested,
         StopReason::Removed,
-        StopReason::Replaced,
-        StopReason::ClusterLostEntries { at: AT },
-        StopReason::Storage(text.clone()),
-        StopReason::Machine(text.clone()),
-        StopReason::Diverged { index: 104 },
-        StopReason::Panic(text),
+        FatalCause::Replaced.into(),
+        FatalCause::ClusterLostEntries { at: AT }.into(),
+        FatalCause::Storage(text.clone()).into(),
+        FatalCause::Machine(text.clone()).into(),
+        FatalCause::Diverged { index: 104 }.into(),
+        FatalCause::Panic(text).into(),
     ];
     let mut all = vec![
         Event::Members((&members()).into()),

@@ -20,7 +20,7 @@ use super::applicant::{Applicant, DiskContents};
 use super::discovery::{Discovery, PEERS_MAX};
 use crate::config::addresses::{is_local, is_same_address, is_valid_address, settings_hash};
 use crate::config::join::JoinMode;
-use crate::error::JoinError;
+use crate::error::JoinCause;
 use crate::runtime::time::PING_INTERVAL;
 
 /// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
@@ -132,20 +132,20 @@ impl Bootstrap {
         now: Instant,
         own: &Applicant,
         peers: &Discovery,
-    ) -> Option<Result<Membership, JoinError>> {
+    ) -> Option<Result<Membership, JoinCause>> {
         let founder = self.founder()?;
         let first = self.first_membership(own, peers).map_err(|error| match error {
             // Prefer this replica's own reason, because the peer may be blocked by the same one.
-            JoinError::Rejected { reason: JoinRejection::NotReady, .. } => {
+            JoinCause::Rejected { reason: JoinRejection::NotReady, .. } => {
                 self.check_ready(now, own, peers).err().unwrap_or(error)
             }
-            JoinError::MissingMembers(_) => self.check_pings(now).err().unwrap_or(error),
+            JoinCause::MissingMembers(_) => self.check_pings(now).err().unwrap_or(error),
             _ => error,
         });
         Some(first.and_then(|first| {
             self.check_ready(now, own, peers)?;
             if founder != own.id.replica {
-                return Err(JoinError::MissingMembers(vec![founder]));
+                return Err(JoinCause::MissingMembers(vec![founder]));
             }
             Ok(first)
         }))
@@ -156,7 +156,7 @@ impl Bootstrap {
         &self,
         own: &Applicant,
         peers: &Discovery,
-    ) -> Result<Membership, JoinError> {
+    ) -> Result<Membership, JoinCause> {
         let mut members = Vec::new();
         let mut missing = Vec::new();
         for member in &self.members {
@@ -172,9 +172,9 @@ impl Bootstrap {
         }
         if !missing.is_empty() {
             return Err(if let DiskContents::Restored(_) = own.data {
-                JoinError::IncompleteRestore(missing)
+                JoinCause::IncompleteRestore(missing)
             } else {
-                JoinError::MissingMembers(missing)
+                JoinCause::MissingMembers(missing)
             });
         }
         Ok(Membership {
@@ -190,7 +190,7 @@ impl Bootstrap {
         id: ReplicaId,
         own: &Applicant,
         peers: &Discovery,
-    ) -> Result<Option<u64>, JoinError> {
+    ) -> Result<Option<u64>, JoinCause> {
         if id == own.id.replica {
             return Ok(Some(own.id.directory_id));
         }
@@ -212,7 +212,7 @@ impl Bootstrap {
             JoinOutcome::Rejected(ref reason) => reason.clone(),
             _ => JoinRejection::NotReady,
         };
-        Err(JoinError::Rejected { by: id, reason })
+        Err(JoinCause::Rejected { by: id, reason })
     }
 
     /// Checks that a new cluster would not hide any existing data.
@@ -221,15 +221,15 @@ impl Bootstrap {
         now: Instant,
         own: &Applicant,
         peers: &Discovery,
-    ) -> Result<(), JoinError> {
+    ) -> Result<(), JoinCause> {
         match own.data {
             // A restore is the operator's decision to abandon the existing cluster.
             DiskContents::Restored(_) => return Ok(()),
             DiskContents::StateOnly(_) if !self.may_import(own) => {
-                return Err(JoinError::StateWithoutLog);
+                return Err(JoinCause::StateWithoutLog);
             }
             DiskContents::Unreplicated if !self.may_import(own) => {
-                return Err(JoinError::ExistingState);
+                return Err(JoinCause::ExistingState);
             }
             _ => {}
         }
@@ -250,14 +250,14 @@ impl Bootstrap {
     }
 
     /// Checks that no cluster with the same settings is running, as far as pings show.
-    fn check_pings(&mut self, now: Instant) -> Result<(), JoinError> {
+    fn check_pings(&mut self, now: Instant) -> Result<(), JoinCause> {
         let waited = now - *self.started_at.get_or_insert(now);
         match (&self.existing, &self.members[..]) {
             (Some((at, source)), _) if now < *at + PING_LIFETIME => {
-                Err(JoinError::ExistingCluster(source.clone()))
+                Err(JoinCause::ExistingCluster(source.clone()))
             }
             (_, [sole]) if waited < SOLE_MEMBER_DELAY && !is_local(&sole.address) => {
-                Err(JoinError::SoleMember)
+                Err(JoinCause::SoleMember)
             }
             _ => Ok(()),
         }

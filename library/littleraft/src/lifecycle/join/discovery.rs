@@ -14,7 +14,7 @@ use littleraft_core::{Instant, Member, MemberId, Membership, ReplicaId};
 
 use super::applicant::Applicant;
 use crate::config::addresses::address_hashes;
-use crate::error::JoinError;
+use crate::error::JoinCause;
 
 /// The maximum number of remembered contacts, and of ignored clusters that are logged.
 const CONTACTS_MAX: usize = 16;
@@ -122,7 +122,7 @@ impl Discovery {
     }
 
     /// Checks that all other members of the former cluster have replied that they are empty.
-    pub(super) fn check_former_members(&self, own: ReplicaId) -> Result<(), JoinError> {
+    pub(super) fn check_former_members(&self, own: ReplicaId) -> Result<(), JoinCause> {
         let may_have_data = |id: &ReplicaId| {
             let outcome = self.replies.get(id).map(|reply| &reply.outcome);
             let is_empty = matches!(outcome, Some(JoinOutcome::NoCluster { .. }));
@@ -131,7 +131,7 @@ impl Discovery {
         let former: Vec<_> =
             self.former.members.iter().map(|member| member.id).filter(may_have_data).collect();
         if !former.is_empty() {
-            return Err(JoinError::FormerMembers(former, self.former.file.clone()));
+            return Err(JoinCause::FormerMembers(former, self.former.file.clone()));
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::bootstrap::Bootstrap;
 use super::discovery::{Discovery, FormerCluster};
 use crate::config::addresses::is_valid_address;
 use crate::config::join::JoinMode;
-use crate::error::JoinError;
+use crate::error::JoinCause;
 
 /// The interval between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -192,7 +192,7 @@ impl Joiner {
     }
 
     /// Sends the requests that are due, and returns the decision or the reason to wait.
-    pub(super) fn poll(&mut self, now: Instant) -> Result<Decision, JoinError> {
+    pub(super) fn poll(&mut self, now: Instant) -> Result<Decision, JoinCause> {
         if let Some(admission) = self.admission.take() {
             return Ok(Decision::Admitted(admission));
         }
@@ -201,18 +201,18 @@ impl Joiner {
             self.send_requests();
         }
         if now < self.rounds.first {
-            return Err(JoinError::Backoff);
+            return Err(JoinCause::Backoff);
         }
         let bootstrap = self.bootstrap.try_bootstrap(now, &self.own, &self.peers);
         Err(match (bootstrap, self.peers.rejection()) {
             // A cluster that lists this replica takes precedence over a new one.
             (_, Some((by, reason @ (JoinRejection::StillActive | JoinRejection::InProgress)))) => {
-                JoinError::Rejected { by, reason }
+                JoinCause::Rejected { by, reason }
             }
             (Some(Ok(first)), _) => return Ok(Decision::Founded(first)),
-            (_, Some((by, reason))) if reason.is_permanent() => JoinError::Rejected { by, reason },
+            (_, Some((by, reason))) if reason.is_permanent() => JoinCause::Rejected { by, reason },
             (Some(Err(error)), _) => error,
-            (None, Some((by, reason))) => JoinError::Rejected { by, reason },
+            (None, Some((by, reason))) => JoinCause::Rejected { by, reason },
             (None, None) => self.no_member(),
         })
     }
@@ -255,16 +255,16 @@ impl Joiner {
     }
 
     /// Returns the reason to wait while no member of any cluster has replied.
-    fn no_member(&self) -> JoinError {
+    fn no_member(&self) -> JoinCause {
         let addresses: Vec<_> = self.addresses().into_keys().collect();
         match (self.peers.replies.keys().next(), &self.own.data) {
             (Some(&by), DiskContents::Corrupt(_) | DiskContents::StateOnly(_)) => {
                 let reason = JoinRejection::Repairing;
-                JoinError::Rejected { by, reason }
+                JoinCause::Rejected { by, reason }
             }
-            (Some(&by), _) => JoinError::NoCluster(by),
-            (None, _) if addresses.is_empty() => JoinError::Idle,
-            (None, _) => JoinError::NoReply(addresses),
+            (Some(&by), _) => JoinCause::NoCluster(by),
+            (None, _) if addresses.is_empty() => JoinCause::Idle,
+            (None, _) => JoinCause::NoReply(addresses),
         }
     }
 

@@ -12,7 +12,7 @@ use littleraft_core::{
     ReplicaId, Role,
 };
 
-use crate::error::{Failure, MembersError, Unavailable, UnknownCause};
+use crate::error::{ChangeErrorKind, Failure, MembersError, Unavailable, UnknownCause};
 use crate::raft_loop::requests::RETRY;
 use crate::raft_loop::shared_core::{Core, SharedCore};
 use crate::replica::members::change::MemberChange;
@@ -168,7 +168,7 @@ fn to_error(rejection: Rejection, expected_version: Option<u64>) -> MembersError
         Rejection::ApplyPaused => Unavailable::ApplyPaused.into(),
         Rejection::DiskFull => Unavailable::DiskFull.into(),
         Rejection::Change(ChangeError::InProgress) => Unavailable::ChangeInProgress.into(),
-        Rejection::Change(error) => MembersError::Rejected(error),
+        Rejection::Change(error) => MembersError::Rejected(crate::error::ChangeError(error)),
         Rejection::VersionMismatch(found) => {
             MembersError::VersionMismatch { expected: expected_version.unwrap_or_default(), found }
         }
@@ -181,9 +181,12 @@ fn is_transient(error: &MembersError, change: &MemberChange) -> bool {
     match error {
         MembersError::Unavailable(
             Unavailable::NoLeader | Unavailable::Busy | Unavailable::ChangeInProgress,
-        )
-        | MembersError::Rejected(ChangeError::Unconfirmed) => true,
-        MembersError::Rejected(ChangeError::Lagging(..)) => change.awaits_voters,
+        ) => true,
+        MembersError::Rejected(error) => match error.kind() {
+            ChangeErrorKind::Unconfirmed => true,
+            ChangeErrorKind::Lagging => change.awaits_voters,
+            _ => false,
+        },
         _ => false,
     }
 }

@@ -12,7 +12,7 @@ use littleraft_core::{Codec, Identity, Member, Membership, codec};
 use minicbor::{Decode, Encode};
 
 use super::Repairer;
-use crate::error::StartError;
+use crate::error::{FatalCause, StartError};
 use crate::storage::is_present;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
@@ -110,7 +110,7 @@ impl Repairer {
         if was_mounted && !self.is_mount_point(&self.dir)? && !self.has_inner_copy()? {
             let dir = self.dir.clone();
             let member_file = self.member_file_path()?;
-            return Err(StartError::NotMounted { dir, member_file });
+            return Err(FatalCause::NotMounted { dir, member_file }.into());
         }
         Ok(file.filter(|file| file.others().next().is_some()))
     }

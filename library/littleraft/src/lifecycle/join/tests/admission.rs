@@ -59,7 +59,7 @@ fn leader_plans_a_change_or_rejects_the_request() {
 fn reply_of_leader<M: RawStateMachine>(
     machine: fn() -> M,
     witness: bool,
-) -> Result<Membership, JoinError> {
+) -> Result<Membership, JoinCause> {
     let mut first = SnapshotMeta { membership: membership(3), ..SnapshotMeta::default() };
     first.membership.members[0].witness = witness;
     let mut leader = Node::new(

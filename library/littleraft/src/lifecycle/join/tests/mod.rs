@@ -11,7 +11,7 @@ use littleraft_core::{Instant, Member, MemberId, Membership, Message, ReplicaId,
 use super::{Applicant, Decision, DiskContents, Joiner};
 use crate::config::addresses::{address_hashes, token_hash};
 use crate::config::join::{JoinMode, JoinSettings};
-use crate::error::JoinError;
+use crate::error::JoinCause;
 use crate::tests::fixture::SECOND;
 
 const START: Instant = Instant::ZERO;
@@ -75,19 +75,19 @@ fn restored(id: u64, settings_hash: u64) -> Joiner {
     with_data(id, DiskContents::Restored(Membership { settings_hash, ..membership(3) }))
 }
 
-fn poll(joiner: &mut Joiner, now: Instant) -> Result<Membership, JoinError> {
+fn poll(joiner: &mut Joiner, now: Instant) -> Result<Membership, JoinCause> {
     match joiner.poll(now)? {
         Decision::Admitted(admission) => Ok(admission.committed.membership),
         Decision::Founded(first) => Ok(first),
     }
 }
 
-fn rejected(by: u64, reason: JoinRejection) -> Result<Membership, JoinError> {
-    Err(JoinError::Rejected { by: ReplicaId(by), reason })
+fn rejected(by: u64, reason: JoinRejection) -> Result<Membership, JoinCause> {
+    Err(JoinCause::Rejected { by: ReplicaId(by), reason })
 }
 
-fn missing(id: u64) -> Result<Membership, JoinError> {
-    Err(JoinError::MissingMembers(vec![ReplicaId(id)]))
+fn missing(id: u64) -> Result<Membership, JoinCause> {
+    Err(JoinCause::MissingMembers(vec![ReplicaId(id)]))
 }
 
 /// Returns a reply of replica 2 to replica 1.
@@ -126,7 +126,7 @@ impl Network {
     }
 
     /// Runs a round of requests per second for four seconds, and returns a replica's outcome.
-    fn run(&mut self, id: u64) -> Result<Membership, JoinError> {
+    fn run(&mut self, id: u64) -> Result<Membership, JoinCause> {
         for _ in 0..4 {
             self.now = self.now + SECOND;
             for joiner in self.joiners.values_mut() {
@@ -198,7 +198,7 @@ fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
     let mut network = Network::new([1, 2, 3].map(empty));
     network.get(3).remember(&membership(4), "members".into(), false);
     assert_eq!(network.run(1), rejected(3, JoinRejection::NotReady));
-    let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
+    let error = JoinCause::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(3), Err(error));
     network.start(idle(4));
     assert!(network.run(1).is_ok());
@@ -209,7 +209,7 @@ fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
     let mut network = Network::new([empty(1), empty(2), empty(3), idle(4)]);
     network.get(1).remember(&membership(4), "members".into(), false);
     network.get(4).own.data = DiskContents::StateOnly(CLUSTER);
-    let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
+    let error = JoinCause::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(1), Err(error));
 }
 
@@ -236,7 +236,7 @@ fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
     assert!(poll(&mut sole("127.0.0.1:1"), START).is_ok());
     let mut remote = sole("10.0.0.1:1");
     for now in [START + SECOND, START + 3 * SECOND - SECOND / 10] {
-        assert_eq!(poll(&mut remote, now), Err(JoinError::SoleMember));
+        assert_eq!(poll(&mut remote, now), Err(JoinCause::SoleMember));
     }
     assert!(poll(&mut remote, START + 3 * SECOND).is_ok());
 }
@@ -246,7 +246,7 @@ fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
     for is_repairing in [false, true] {
         let mut sole = joiner(1, DiskContents::Empty, |settings| settings.members = voters(1));
         sole.remember(&membership(3), "members".into(), is_repairing);
-        assert!(matches!(poll(&mut sole, START), Err(JoinError::FormerMembers(..))));
+        assert!(matches!(poll(&mut sole, START), Err(JoinCause::FormerMembers(..))));
         assert_eq!(!sole.outbox.is_empty(), is_repairing);
     }
 }
@@ -260,7 +260,7 @@ fn configured_cluster_id_blocks_a_bootstrap() {
         });
         founder.initialize(voters(3));
         let mut network = Network::new([founder, empty(2), empty(3)]);
-        assert_eq!(network.run(1), Err(JoinError::NoCluster(ReplicaId(2))));
+        assert_eq!(network.run(1), Err(JoinCause::NoCluster(ReplicaId(2))));
         assert_eq!(network.run(2), rejected(1, JoinRejection::NotReady));
     }
 }
@@ -269,8 +269,8 @@ fn configured_cluster_id_blocks_a_bootstrap() {
 fn existing_data_blocks_a_bootstrap() {
     let states = || {
         [
-            (DiskContents::StateOnly(CLUSTER), JoinError::StateWithoutLog),
-            (DiskContents::Unreplicated, JoinError::ExistingState),
+            (DiskContents::StateOnly(CLUSTER), JoinCause::StateWithoutLog),
+            (DiskContents::Unreplicated, JoinCause::ExistingState),
         ]
     };
     for (data, error) in states() {
@@ -327,7 +327,7 @@ fn expired_reply_does_not_count() {
 #[test]
 fn idle_replicas_adopt_a_list_that_names_them() {
     let mut network = Network::new([1, 2, 3].map(idle));
-    assert_eq!(network.run(1), Err(JoinError::Idle));
+    assert_eq!(network.run(1), Err(JoinCause::Idle));
     network.get(3).initialize(voters(4));
     assert_eq!(network.run(1), missing(4));
     // An adopted list can be corrected, because it is not passed on.
@@ -345,7 +345,7 @@ fn idle_replica_ignores_a_list_with_other_settings() {
     for difference in differences {
         let mut network = Network::new([idle(1), empty(2), empty(3)]);
         difference(network.get(1));
-        assert_eq!(network.run(1), Err(JoinError::Idle));
+        assert_eq!(network.run(1), Err(JoinCause::Idle));
     }
 }
 
