@@ -25,8 +25,8 @@ pub(crate) fn transfer_snapshot() -> Duration {
             .cluster(Delayed::new(hub.link(id), ROUND_TRIP))
             .import()
             .observer(move |event| {
-                if let Event::SendingSnapshot(..) | Event::SnapshotReceived(..) = event {
-                    let is_end = matches!(event, Event::SnapshotReceived(..));
+                if let Event::SendingSnapshot { .. } | Event::SnapshotReceived { .. } = event {
+                    let is_end = matches!(event, Event::SnapshotReceived { .. });
                     sender.send((Instant::now(), is_end)).expect("benchmark should be running");
                 }
             })

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use littleraft::config::{Config, Timing};
 use littleraft::disk::{Disk, DiskFile, MemoryDisk};
 use littleraft::membership::ReplicaId;
-use littleraft::status::{Campaign, Event, RaftEvent};
+use littleraft::status::{Campaign, Event};
 use littleraft::transport::{Inbox, Message};
 use littleraft::{Cluster, Context, Replica, StateMachine};
 use littleraft_test_support::{free_address, until_some};
@@ -176,7 +176,7 @@ fn transport_reports_crashed_and_unreachable_peers() {
             .cluster(service)
             .config(config)
             .observer(move |event| {
-                if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(leader))) = event {
+                if let Event::ElectionStarted { cause: Campaign::Crash(leader), .. } = event {
                     let _ = sender.send(*leader);
                 }
             });

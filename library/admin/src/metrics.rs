@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use littleraft::Builder;
 use littleraft::raw::RawStateMachine;
 use littleraft::request::WeakReplica;
-use littleraft::status::{Campaign, Event, RaftEvent, State, Status};
+use littleraft::status::{Campaign, Event, State, Status};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{
@@ -131,12 +131,12 @@ impl EventMetrics {
 
     pub(crate) fn observe(&self, event: &Event) {
         let (counters, label) = match event {
-            Event::Synced(time) => return self.fsyncs.observe(time.as_secs_f64()),
-            Event::RoundTrip(_, time) => return self.round_trips.observe(time.as_secs_f64()),
-            Event::SnapshotTaken(_) => (&self.snapshots, "taken"),
-            Event::SnapshotSent(_) => (&self.snapshots, "sent"),
-            Event::SnapshotReceived(..) => (&self.snapshots, "received"),
-            Event::Raft(RaftEvent::ElectionStarted(cause)) => match cause {
+            Event::Synced { latency: time, .. } => return self.fsyncs.observe(time.as_secs_f64()),
+            Event::RoundTrip { time, .. } => return self.round_trips.observe(time.as_secs_f64()),
+            Event::SnapshotTaken { .. } => (&self.snapshots, "taken"),
+            Event::SnapshotSent { .. } => (&self.snapshots, "sent"),
+            Event::SnapshotReceived { .. } => (&self.snapshots, "received"),
+            Event::ElectionStarted { cause, .. } => match cause {
                 Campaign::Transfer(_) => (&self.elections, "transfer"),
                 Campaign::Crash(_) => (&self.elections, "crash"),
                 _ => (&self.elections, "timeout"),

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use littleraft::Builder;
 use littleraft::membership::{ReplicaId, Role};
 use littleraft::raw::RawStateMachine;
-use littleraft::status::{Event, RaftEvent, State, Status};
+use littleraft::status::{Event, State, Status};
 use littleraft_admin::register_metrics;
 use littleraft_api::ETCD_VERSION;
 use parking_lot::{Mutex, RwLock};
@@ -213,14 +213,16 @@ impl Metrics {
 
     fn on_event(&self, event: &Event) {
         match event {
-            Event::Synced(time) => self.flushes.observe(time.as_secs_f64()),
-            Event::Sent(to, bytes) => self.peers.get(*to).sent.inc_by(*bytes as u64),
-            Event::Received(from, bytes) => self.peers.get(*from).received.inc_by(*bytes as u64),
-            Event::Unreachable(to) => self.peers.get(*to).failures.inc(),
-            Event::RoundTrip(to, time) => {
+            Event::Synced { latency: time, .. } => self.flushes.observe(time.as_secs_f64()),
+            Event::Sent { to, bytes, .. } => self.peers.get(*to).sent.inc_by(*bytes as u64),
+            Event::Received { from, bytes, .. } => {
+                self.peers.get(*from).received.inc_by(*bytes as u64)
+            }
+            Event::Unreachable { to, .. } => self.peers.get(*to).failures.inc(),
+            Event::RoundTrip { to, time, .. } => {
                 self.peers.get(*to).round_trips.observe(time.as_secs_f64());
             }
-            Event::Raft(RaftEvent::Leadership { leader, .. }) => {
+            Event::Leadership { leader, .. } => {
                 let leader = leader.map_or(0, |leader| leader.0);
                 let before = self.leader.swap(leader, Ordering::Relaxed);
                 if leader != 0 && leader != before {

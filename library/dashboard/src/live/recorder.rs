@@ -108,7 +108,7 @@ impl Recorder {
 impl Shared {
     /// Queues an event, and returns whether it appears in the timeline.
     fn queue(&self, event: &Event) -> bool {
-        if let Event::Synced(latency) = event {
+        if let Event::Synced { latency, .. } = event {
             push_bounded(&mut self.queued.lock().syncs, *latency, SYNCS_MAX);
         }
         let Some(shown) = page_event(now, event) else {

@@ -12,7 +12,7 @@ mod latency;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft::status::{Event, RaftEvent, State};
+use littleraft::status::{Event, State};
 use parking_lot::Mutex;
 
 pub(crate) use self::balancer::Balancer;
@@ -30,8 +30,8 @@ pub(crate) struct Leaders {
 impl Leaders {
     pub(crate) fn observe(&self, group: u64, event: &Event) {
         let leads = match event {
-            Event::Synced(time) => return self.latency.lock().record_sync(*time),
-            Event::Raft(RaftEvent::Leadership { state, .. }) => *state == State::Leader,
+            Event::Synced { latency: time, .. } => return self.latency.lock().record_sync(*time),
+            Event::Leadership { state, .. } => *state == State::Leader,
             Event::Repair(repair) if repair.finished_at.is_none() => false,
             Event::Stopped(_) => false,
             _ => return,

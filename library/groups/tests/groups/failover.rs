@@ -72,7 +72,7 @@ async fn paused_host_suspects_no_other() {
         sleep(2 * SECOND).await;
         cluster.heal();
         sleep(SECOND).await;
-        assert!(!events.lock().iter().any(|(_, event)| matches!(event, Event::Unreachable(_))));
+        assert!(!events.lock().iter().any(|(_, event)| matches!(event, Event::Unreachable { .. })));
     })
     .await;
 }
@@ -85,8 +85,9 @@ async fn idle_group_sends_only_a_heartbeat_per_second_and_rare_pings() {
         let events = [1, 2, 3].map(|id| record_events(&cluster, id));
         sleep(100 * SECOND).await;
         let events: Vec<_> = events.iter().flat_map(|events| events.lock().clone()).collect();
-        let sent =
-            events.iter().filter(|(group, event)| *group == 0 && matches!(event, Event::Sent(..)));
+        let sent = events
+            .iter()
+            .filter(|(group, event)| *group == 0 && matches!(event, Event::Sent { .. }));
         // Two heartbeats per second, six pings per ten seconds, and their replies.
         let count = sent.count();
         assert!((500..=540).contains(&count), "{count} messages");

@@ -81,7 +81,8 @@ async fn host_saves_few_snapshots_at_a_time() {
         let events = record_events(&cluster, 1);
         let saved = || {
             let events = events.lock();
-            let saves = events.iter().filter(|(_, event)| matches!(event, Event::SnapshotTaken(_)));
+            let saves =
+                events.iter().filter(|(_, event)| matches!(event, Event::SnapshotTaken { .. }));
             saves.map(|(group, _)| *group).collect::<BTreeSet<_>>().len()
         };
         cause_snapshots(&cluster, 1).await;
@@ -107,8 +108,8 @@ async fn host_sends_few_snapshots_at_a_time() {
         let mut peak = 0;
         for (group, event) in events.lock().iter() {
             match event {
-                Event::SendingSnapshot(..) => sending.insert(*group),
-                Event::SnapshotSent(_) => sending.remove(group),
+                Event::SendingSnapshot { .. } => sending.insert(*group),
+                Event::SnapshotSent { .. } => sending.remove(group),
                 _ => continue,
             };
             peak = peak.max(sending.len());
@@ -143,7 +144,7 @@ async fn former_leaders_do_not_delay_the_snapshots_of_other_groups() {
         let sending = || -> Vec<u64> {
             let events = events.lock();
             let sends =
-                events.iter().filter(|(_, event)| matches!(event, Event::SendingSnapshot(..)));
+                events.iter().filter(|(_, event)| matches!(event, Event::SendingSnapshot { .. }));
             sends.map(|(group, _)| *group).collect()
         };
         until(|| sending().len() == SNAPSHOTS_MAX).await;

@@ -7,6 +7,7 @@ use littleraft_core::{RaftEvent, ReplicaId};
 
 use crate::raft_loop::shared_core::Core;
 use crate::status::Event;
+use crate::status::event::detail::Detail;
 
 /// The maximum number of reported faults. This limit can only be reached if messages are forged.
 const FAULTS_MAX: usize = 64;
@@ -35,7 +36,10 @@ impl EventCollector {
     pub(super) fn collect(&mut self, core: &mut Core, raft_events: Vec<RaftEvent>) {
         let Core { raft, events, .. } = core;
         events.extend(
-            raft_events.into_iter().filter(|event| self.should_report(event)).map(Event::Raft),
+            raft_events
+                .into_iter()
+                .filter(|event| self.should_report(event))
+                .map(|event| Detail::Raft(event).into()),
         );
 
         let membership = raft.membership();
@@ -47,14 +51,14 @@ impl EventCollector {
         let previous =
             mem::replace(&mut self.stalled, stalled.map(|follower| follower.id.replica).collect());
         let new = self.stalled.iter().filter(|id| !previous.contains(id));
-        events.extend(new.copied().map(Event::FollowerStalled));
+        events.extend(new.map(|id| Detail::FollowerStalled(*id).into()));
 
         // The backoff between elections does not count.
         let timeout = raft.election_timeout();
         self.lowest_timeout = self.lowest_timeout.clamp(raft.config().timing.election, timeout);
         if timeout >= 2 * self.lowest_timeout && raft.leader().is_some() {
             self.lowest_timeout = timeout;
-            events.push(Event::TimeoutDoubled(timeout));
+            events.push(Detail::TimeoutDoubled(timeout).into());
         }
     }
 

@@ -113,7 +113,7 @@ fn idle_cluster_writes_nothing() {
             .map(|node| {
                 (
                     node.status().last_index,
-                    node.count_events(|event| matches!(event, Event::Synced(_))),
+                    node.count_events(|event| matches!(event, Event::Synced { .. })),
                 )
             })
             .collect::<Vec<_>>()

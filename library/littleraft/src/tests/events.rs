@@ -4,6 +4,7 @@ use littleraft_core::{Campaign, Change, RaftEvent, StepDown, VoteRejection};
 
 use super::fixture::{Cluster, ELECTION_TIMEOUT, id, voter};
 use crate::status::Event;
+use crate::status::event::detail::Detail;
 
 #[track_caller]
 fn await_event(cluster: &mut Cluster, node: usize, matches: impl Fn(&Event) -> bool) {
@@ -12,7 +13,8 @@ fn await_event(cluster: &mut Cluster, node: usize, matches: impl Fn(&Event) -> b
 
 #[track_caller]
 fn await_raft_event(cluster: &mut Cluster, node: usize, expected: RaftEvent) {
-    await_event(cluster, node, |event| matches!(event, Event::Raft(event) if *event == expected));
+    let expected = Event::from(Detail::Raft(expected));
+    await_event(cluster, node, |event| *event == expected);
 }
 
 #[test]
@@ -29,7 +31,7 @@ fn election_events_report_their_causes() {
     await_raft_event(&mut cluster, second, RaftEvent::SteppedDown(StepDown::NoContact));
     let third = cluster.await_successor(second);
     await_event(&mut cluster, third, |event| match *event {
-        Event::Raft(RaftEvent::ElectionStarted(Campaign::Silence(leader, time))) => {
+        Event::ElectionStarted { cause: Campaign::Silence(leader, time), .. } => {
             leader == Some(id(second)) && time >= ELECTION_TIMEOUT
         }
         _ => false,
@@ -50,16 +52,17 @@ fn join_reports_membership_and_snapshot_events() {
     for count in 1..=20 {
         assert_eq!(cluster.propose(leader, "x"), Ok(count));
     }
-    let is_taken = |event: &Event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5);
+    let is_taken =
+        |event: &Event| matches!(event, Event::SnapshotTaken { position: at } if at.index >= 5);
     await_event(&mut cluster, leader, is_taken);
     let new = cluster.add_node();
     cluster.change(leader, Change::Add(voter(new))).unwrap();
     let is_added = |event: &Event| matches!(event, Event::Members(new) if new.members.len() == 2);
     await_event(&mut cluster, leader, is_added);
     await_event(&mut cluster, new, |event| match event {
-        Event::SnapshotReceived(from, at) => *from == id(leader) && at.index >= 5,
+        Event::SnapshotReceived { from, position: at } => *from == id(leader) && at.index >= 5,
         _ => false,
     });
-    let is_sent = |event: &Event| matches!(event, Event::SnapshotSent(to) if *to == id(new));
+    let is_sent = |event: &Event| matches!(event, Event::SnapshotSent { to } if *to == id(new));
     await_event(&mut cluster, leader, is_sent);
 }

@@ -7,6 +7,7 @@ use littleraft_core::{Change, ReplicaId, Role, State};
 
 use super::fixture::{Cluster, ELECTION_TIMEOUT, FOREVER, Operation, SECOND, id};
 use crate::status::Event;
+use crate::status::event::detail::Detail;
 
 const LATENCY: Duration = Duration::from_millis(150);
 
@@ -20,8 +21,8 @@ fn start() -> (Cluster, usize, usize) {
 /// Returns the successor of each transfer that a slow leader has started.
 fn transfers(cluster: &Cluster) -> Vec<ReplicaId> {
     let events = cluster.nodes.iter().flat_map(|node| &node.events);
-    let successor = |event: &Event| match *event {
-        Event::SlowLeader { successor, .. } => Some(successor),
+    let successor = |event: &Event| match event.detail() {
+        Some(Detail::SlowLeader { successor, .. }) => Some(*successor),
         _ => None,
     };
     events.filter_map(successor).collect()
@@ -216,7 +217,8 @@ fn distant_leader_does_not_raise_the_timeout_of_a_possible_successor() {
     cluster.nodes[full].disk.set_full(true);
     cluster.until(|cluster| {
         cluster.propose(leader, "x".repeat(1_000)).unwrap();
-        cluster.nodes[full].count_events(|event| matches!(event, Event::DiskFull)) > 0
+        cluster.nodes[full].count_events(|event| matches!(event.detail(), Some(Detail::DiskFull)))
+            > 0
     });
     add_latency(&mut cluster, leader);
     cluster.advance(3 * SECOND);
@@ -230,7 +232,10 @@ fn timeout_rises_visibly_and_recovers_quickly() {
     cluster.delay = Box::new(|_| LATENCY);
     cluster.advance(10 * SECOND);
     let events = cluster.nodes[follower].events.iter();
-    assert_eq!(events.filter(|event| matches!(event, Event::TimeoutDoubled(_))).count(), 1);
+    assert_eq!(
+        events.filter(|event| matches!(event.detail(), Some(Detail::TimeoutDoubled(_)))).count(),
+        1
+    );
     cluster.delay = Box::new(|_| Duration::ZERO);
     cluster.advance(5 * SECOND);
     assert_eq!(cluster.nodes[follower].status().election_timeout, ELECTION_TIMEOUT);

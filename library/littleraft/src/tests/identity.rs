@@ -12,6 +12,7 @@ use super::fixture::{
 use crate::Replica;
 use crate::error::FatalCause;
 use crate::status::Event;
+use crate::status::event::detail::Detail;
 
 const NEW_DIRECTORY: u64 = 100;
 
@@ -55,9 +56,10 @@ fn message_for_the_lost_directory_is_dropped_without_a_warning() {
         let message = Message { cluster, to, ..heartbeat() };
         node.deliver(message);
         assert_eq!((node.status().leader, node.status().term), (None, 0));
-        node.events
-            .iter()
-            .any(|event| matches!(event, Event::Raft(RaftEvent::Ignored(..)) | Event::Warning(_)))
+        node.events.iter().any(|event| {
+            matches!(event.detail(), Some(Detail::Raft(RaftEvent::Ignored(..))))
+                || matches!(event, Event::Warning(_))
+        })
     };
     assert!(!warns(1, MemberId::new(1, 7)));
     assert!(warns(2, MemberId::new(1, 7)), "another cluster");

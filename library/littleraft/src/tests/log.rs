@@ -7,7 +7,7 @@ use littleraft_core::{Index, LogId, RpcId};
 
 use super::fixture::{Node, SECOND, Store, command, empty_append, heartbeat};
 use crate::runtime::host::TaskKind;
-use crate::status::Event;
+use crate::status::event::detail::Detail;
 
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -70,7 +70,7 @@ fn writes_to_a_full_disk_are_retried_in_order() {
         append(&mut node, index, 1);
         assert_eq!(progress(&node), (index, index));
     }
-    assert_eq!(node.count_events(|event| matches!(event, Event::DiskFree)), 1);
+    assert_eq!(node.count_events(|event| matches!(event.detail(), Some(Detail::DiskFree))), 1);
     node.tasks.crash();
     let entries = node.disk.open_storage(heartbeat().to).restored.tail;
     assert!(entries.iter().map(|entry| entry.position.index).eq(1..=4));

@@ -53,7 +53,7 @@ fn has_entries(message: &Message) -> bool {
 }
 
 fn transfers(cluster: &Cluster, leader: usize) -> usize {
-    cluster.nodes[leader].count_events(|event| matches!(event, Event::SendingSnapshot(..)))
+    cluster.nodes[leader].count_events(|event| matches!(event, Event::SendingSnapshot { .. }))
 }
 
 /// Lets the log be compacted, unless a follower needs it. Returns the compactable index.
@@ -157,7 +157,7 @@ fn restart_replays_slow_commands_for_seconds() {
         cluster.propose(node, "x").unwrap();
     }
     let replayed = cluster.nodes[node].events.iter().rev().find_map(|event| match event {
-        Event::SnapshotTaken(position) => Some(140 - position.index),
+        Event::SnapshotTaken { position } => Some(140 - position.index),
         _ => None,
     });
     assert!(replayed.is_some_and(|commands| commands <= 50), "{replayed:?}");
@@ -171,7 +171,8 @@ fn slow_snapshots_are_taken_less_often() {
     for _ in 0..200 {
         cluster.propose(node, "x").unwrap();
     }
-    let taken = cluster.nodes[node].count_events(|event| matches!(event, Event::SnapshotTaken(_)));
+    let taken =
+        cluster.nodes[node].count_events(|event| matches!(event, Event::SnapshotTaken { .. }));
     assert_eq!(taken, 2, "one should follow after 5 s of commands, and one after 12 s more");
 }
 

@@ -8,7 +8,7 @@ use crate::runtime::host::TaskKind;
 use crate::status::Event;
 
 fn snapshots_taken(cluster: &Cluster, node: usize) -> usize {
-    cluster.nodes[node].count_events(|event| matches!(event, Event::SnapshotTaken(_)))
+    cluster.nodes[node].count_events(|event| matches!(event, Event::SnapshotTaken { .. }))
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn follower_needs_only_one_snapshot_under_write_load() {
         cluster.propose(leader, "y".repeat(1_000)).unwrap();
         cluster.advance(20 * TICK);
         let mut events = cluster.nodes[leader].events.iter();
-        events.any(|event| matches!(event, Event::SnapshotSent(_)))
+        events.any(|event| matches!(event, Event::SnapshotSent { .. }))
     });
     assert!(snapshots_taken(&cluster, leader) > before + 4);
     let journal = cluster.read(lagging).unwrap();
@@ -191,7 +191,7 @@ fn replicas_take_snapshots_at_different_indices() {
         let events = cluster.nodes.iter().flat_map(|node| &node.events);
         let mut indices: Vec<_> = events
             .filter_map(|event| match event {
-                Event::SnapshotTaken(position) => Some(position.index),
+                Event::SnapshotTaken { position } => Some(position.index),
                 _ => None,
             })
             .collect();
@@ -233,7 +233,7 @@ fn transfer_ends_if_its_follower_is_removed_and_added_again() {
     cluster.heal();
     cluster.advance(5 * SECOND);
     let attempts =
-        cluster.nodes[leader].count_events(|event| matches!(event, Event::SendingSnapshot(..)));
+        cluster.nodes[leader].count_events(|event| matches!(event, Event::SendingSnapshot { .. }));
     assert!((3..=4).contains(&attempts), "{attempts}");
 }
 

@@ -4,7 +4,7 @@ use littleraft_core::Message;
 
 use super::cluster::Cluster;
 use crate::status::Event;
-use crate::status::event::Observer;
+use crate::status::event::observer::Observer;
 
 /// The sending side of the transport, which the Raft loop and the log worker share.
 pub(crate) struct Network {
@@ -27,7 +27,7 @@ impl Network {
     /// id.
     pub(crate) fn send_to_member(&self, address: &str, message: Box<Message>) {
         if self.observer.has_listener() {
-            self.observer.emit(&Event::Sent(message.to.replica, message.bytes()));
+            self.observer.emit(&Event::Sent { to: message.to.replica, bytes: message.bytes() });
         }
         self.send(address, message);
     }

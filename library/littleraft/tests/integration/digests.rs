@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use littleraft::internal::FatalCause;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::status::{Campaign, Event, RaftEvent};
+use littleraft::status::{Campaign, Event};
 use littleraft::{Context, Replica};
 
 use crate::common::hosts::{Hosts, await_status, await_stop, find_leader};
@@ -68,7 +68,7 @@ fn flipped_bit_stops_leader() {
     let replicas = [1, 2, 3].map(|id| {
         let has_transferred = has_transferred.clone();
         let observer = move |event: &Event| {
-            if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Transfer(_))) = event {
+            if let Event::ElectionStarted { cause: Campaign::Transfer(_), .. } = event {
                 has_transferred.store(true, Ordering::SeqCst);
             }
         };

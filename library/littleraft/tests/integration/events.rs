@@ -6,8 +6,9 @@ use std::time::Duration;
 use littleraft::config::Timing;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::StopReason;
+use littleraft::internal::Detail;
 use littleraft::membership::MemberChange;
-use littleraft::status::{Campaign, Event, RaftEvent};
+use littleraft::status::{Campaign, Event};
 use littleraft_test_support::FaultyDisk;
 use parking_lot::Mutex;
 
@@ -55,19 +56,19 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
     wait(replicas[0].propose("a".into())).expect("proposal should succeed");
     events.await_any(
         "an fsync",
-        |_, event| matches!(event, Event::Synced(time) if *time > Duration::ZERO),
+        |_, event| matches!(event, Event::Synced { latency: time, .. } if *time > Duration::ZERO),
     );
     events.await_any(
         "a round trip to a follower",
-        |by, event| matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < TIMEOUT),
+        |by, event| matches!(event, Event::RoundTrip { to, time, .. } if to.0 != by && *time < TIMEOUT),
     );
     events.await_any(
         "sent bytes",
-        |by, event| matches!(event, Event::Sent(to, bytes) if to.0 != by && *bytes > 0),
+        |by, event| matches!(event, Event::Sent { to, bytes, .. } if to.0 != by && *bytes > 0),
     );
     events.await_any(
         "received bytes",
-        |by, event| matches!(event, Event::Received(from, bytes) if from.0 != by && *bytes > 0),
+        |by, event| matches!(event, Event::Received { from, bytes, .. } if from.0 != by && *bytes > 0),
     );
     stop(replicas);
     events.await_from(1, "the stop event", |event| {
@@ -83,7 +84,7 @@ fn panicking_observer_does_not_stop_replica() {
         let is_first = id == 1;
         let builder = hosts.initial(id, 3);
         let builder = builder.observer(move |event| {
-            let is_received = matches!(event, Event::Received(..));
+            let is_received = matches!(event, Event::Received { .. });
             assert!(!is_first || !is_received, "injected panic");
         });
         hosts.start(builder)
@@ -107,9 +108,9 @@ fn disk_full_and_disk_free_are_reported() {
     disk.fill();
     // The command exceeds the preallocated segments.
     let pending = replica.propose(vec![0; 3 << 20].into());
-    events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
+    events.await_from(1, "the full disk", |event| matches!(event.detail(), Some(Detail::DiskFull)));
     disk.free_space();
-    events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
+    events.await_from(1, "room", |event| matches!(event.detail(), Some(Detail::DiskFree)));
     wait(pending).expect("proposal should succeed once there is space");
 }
 
@@ -130,7 +131,9 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .and_then(await_start)
         .unwrap();
     wait(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
-    events.await_from(1, "the failed dial", |event| matches!(event, Event::Disconnected(..)));
+    events.await_from(1, "the failed dial", |event| {
+        matches!(event.detail(), Some(Detail::Disconnected(..)))
+    });
     let learner = builder(2)
         .address(&hosts[1].1)
         .join([&hosts[0].1])
@@ -138,11 +141,13 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .and_then(await_start)
         .unwrap();
     wait(learner.read(|_| ())).unwrap();
-    events.await_from(1, "the connection", |event| matches!(event, Event::Reconnected(_)));
+    events.await_from(1, "the connection", |event| {
+        matches!(event.detail(), Some(Detail::Reconnected(_)))
+    });
 
     stop([leader]);
     events.await_from(2, "an early election", |event| match event {
-        Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(id))) => id.0 == 1,
+        Event::ElectionStarted { cause: Campaign::Crash(id), .. } => id.0 == 1,
         _ => false,
     });
     until_some("the error in the status", || {
@@ -168,6 +173,6 @@ fn stopping_leader_notifies_its_followers() {
     wait(learner.read(|_| ())).unwrap();
     stop([leader]);
     events.await_from(2, "an early election", |event| {
-        matches!(event, Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(_))))
+        matches!(event, Event::ElectionStarted { cause: Campaign::Crash(_), .. })
     });
 }

@@ -92,7 +92,7 @@ impl Journal {
 
     fn observe(&self, group: u64, event: &Event) {
         match event {
-            Event::SnapshotReceived(sender, _) => self.record("snapshot", group, sender),
+            Event::SnapshotReceived { from: sender, .. } => self.record("snapshot", group, sender),
             Event::Repair(repair) if repair.cause == WIPE_CAUSE => {}
             // Any other repair could hide a replica that has diverged.
             Event::Repair(_) | Event::Stopped(_) => self.record("failure", group, event),

@@ -1,37 +1,72 @@
 //! Chinese translations of the events.
 
+use littleraft::internal::Detail;
 use littleraft::membership::{Member, Role};
-use littleraft::status::{
-    Campaign, Event, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,
-};
+use littleraft::status::{Campaign, Event, State};
+use littleraft_core::{IgnoreReason, RaftEvent, StepDown, TransferReason, VoteRejection};
 
 /// Describes an event without naming the replica. Falls back to English if there is no translation.
 pub fn describe(event: &Event) -> String {
     match event {
-        Event::Raft(event) => raft(event),
+        Event::Leadership { term, leader, state, .. } => match (state, leader) {
+            (State::Leader, _) => format!("成为任期 {term} 的领导者"),
+            (State::Follower, Some(leader)) => format!("在任期 {term} 中跟随 {leader}"),
+            (State::Candidate, _) => format!("在任期 {term} 中请求投票"),
+            _ => event.to_string(),
+        },
+        Event::ElectionStarted { cause, .. } => election(*cause),
         Event::Members(membership) => {
             let members: Vec<String> = membership.members.iter().map(member).collect();
             format!("得知组的成员现在是：{}", members.join("、"))
         }
-        Event::SnapshotTaken(at) => format!("保存了状态在 {at} 处的快照"),
-        Event::SendingSnapshot(to, at) => format!("正在向 {to} 发送状态在 {at} 处的快照"),
-        Event::FollowerStalled(id) => format!(
+        Event::SnapshotTaken { position: at, .. } => format!("保存了状态在 {at} 处的快照"),
+        Event::SendingSnapshot { to, position: at, .. } => {
+            format!("正在向 {to} 发送状态在 {at} 处的快照")
+        }
+        Event::SnapshotSent { to, .. } => format!("向 {to} 发送了快照"),
+        Event::SnapshotReceived { from, position: at, .. } => {
+            format!("从 {from} 收到了状态在 {at} 处的快照")
+        }
+        Event::Synced { latency: time, .. } => format!("用了 {time:.1?} 才把日志刷盘"),
+        other => other.detail().map_or_else(|| other.to_string(), detail),
+    }
+}
+
+fn detail(detail: &Detail) -> String {
+    match detail {
+        Detail::Raft(event) => raft(event),
+        Detail::FollowerStalled(id) => format!(
             "发现 {id} 响应心跳，却不保存条目：请检查它的磁盘，以及网络是否丢弃大的数据包（MTU）"
         ),
-        Event::SnapshotSent(to) => format!("向 {to} 发送了快照"),
-        Event::SnapshotReceived(from, at) => format!("从 {from} 收到了状态在 {at} 处的快照"),
-        Event::DiskFull => {
+        Detail::DiskFull => {
             "的日志无法增长：磁盘已满，或者进程打开的文件过多（`ulimit -n`）；恢复之前不接受提案"
                 .to_owned()
         }
-        Event::DiskFree => "的日志又可以增长了".to_owned(),
-        Event::SlowLeader { round_trip, sync_lag, apply_lag, successor } => format!(
+        Detail::DiskFree => "的日志又可以增长了".to_owned(),
+        Detail::SlowLeader { round_trip, sync_lag, apply_lag, successor } => format!(
             "较慢，正在把领导权移交给 {successor}：到多数副本的往返时间 {round_trip:.1?}，\
              刷盘延迟 {sync_lag:.1?}，应用延迟 {apply_lag:.1?}"
         ),
-        Event::TimeoutDoubled(timeout) => format!("因回应缓慢，把选举超时提高到了 {timeout:.1?}"),
-        Event::Synced(time) => format!("用了 {time:.1?} 才把日志刷盘"),
+        Detail::TimeoutDoubled(timeout) => format!("因回应缓慢，把选举超时提高到了 {timeout:.1?}"),
         other => other.to_string(),
+    }
+}
+
+fn election(cause: Campaign) -> String {
+    match cause {
+        Campaign::Silence(Some(leader), time) => {
+            format!("发起竞选：领导者（{leader}）已沉默 {time:.1?}")
+        }
+        Campaign::Silence(None, time) => {
+            format!("发起竞选：已有 {time:.1?} 没有任何领导者的消息")
+        }
+        Campaign::Transfer(leader) => {
+            format!("发起竞选：{leader} 把领导权转交给它")
+        }
+        Campaign::Crash(leader) => {
+            format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接")
+        }
+        other => format!("发起竞选：{other:?}"),
     }
 }
 
@@ -48,24 +83,6 @@ fn member(member: &Member) -> String {
 
 fn raft(event: &RaftEvent) -> String {
     match event {
-        RaftEvent::Leadership { term, leader, state } => match (state, leader) {
-            (State::Leader, _) => format!("成为任期 {term} 的领导者"),
-            (State::Follower, Some(leader)) => format!("在任期 {term} 中跟随 {leader}"),
-            (State::Candidate, _) => format!("在任期 {term} 中请求投票"),
-            _ => Event::Raft(event.clone()).to_string(),
-        },
-        RaftEvent::ElectionStarted(Campaign::Silence(Some(leader), time)) => {
-            format!("发起竞选：领导者（{leader}）已沉默 {time:.1?}")
-        }
-        RaftEvent::ElectionStarted(Campaign::Silence(None, time)) => {
-            format!("发起竞选：已有 {time:.1?} 没有任何领导者的消息")
-        }
-        RaftEvent::ElectionStarted(Campaign::Transfer(leader)) => {
-            format!("发起竞选：{leader} 把领导权转交给它")
-        }
-        RaftEvent::ElectionStarted(Campaign::Crash(leader)) => {
-            format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接")
-        }
         RaftEvent::VoteRejected(candidate, reason) => {
             format!("拒绝投票给 {candidate}：{}", rejection_reason(*reason))
         }
@@ -80,7 +97,7 @@ fn raft(event: &RaftEvent) -> String {
         RaftEvent::Ignored(from, reason) => {
             format!("不再理会副本 {from}：{}", ignore_reason(*reason))
         }
-        other => Event::Raft(other.clone()).to_string(),
+        other => Detail::Raft(other.clone()).to_string(),
     }
 }
 

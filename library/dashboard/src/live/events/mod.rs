@@ -7,8 +7,9 @@ mod tests;
 use std::time::Duration;
 
 use littleraft::error::StopReason;
-use littleraft::internal::FatalCause;
-use littleraft::status::{Event, RaftEvent, State};
+use littleraft::internal::{Detail, FatalCause};
+use littleraft::status::{Event, State};
+use littleraft_core::RaftEvent;
 
 use crate::frame::{Kind, PageEvent, Text};
 
@@ -24,11 +25,11 @@ pub fn page_event(time: impl FnOnce() -> f64, event: &Event) -> Option<PageEvent
         time: time(),
         replica: None,
         kind,
-        is_cause: matches!(
-            event,
-            Event::Raft(RaftEvent::ElectionStarted(_) | RaftEvent::SteppedDown(_))
-                | Event::SlowLeader { .. }
-        ),
+        is_cause: matches!(event, Event::ElectionStarted { .. })
+            || matches!(
+                event.detail(),
+                Some(Detail::Raft(RaftEvent::SteppedDown(_)) | Detail::SlowLeader { .. })
+            ),
         text: without_error_text(event)
             .unwrap_or_else(|| Text { en: event.to_string(), zh: chinese::describe(event) }),
     })
@@ -64,34 +65,32 @@ fn without_error_text(event: &Event) -> Option<Text> {
 
 fn kind(event: &Event) -> Option<Kind> {
     Some(match event {
-        Event::Raft(RaftEvent::FollowerMatched(_)) => return None,
         // Skip the intermediate states between the start of a campaign and its result.
-        Event::Raft(RaftEvent::Leadership { state: State::PreCandidate, .. }) => return None,
-        Event::Raft(RaftEvent::Leadership { state: State::Follower, leader: None, .. }) => {
-            return None;
-        }
-        Event::Raft(
-            RaftEvent::Leadership { .. }
-            | RaftEvent::ElectionStarted(_)
-            | RaftEvent::VoteRejected(..)
-            | RaftEvent::SteppedDown(_),
-        ) => Kind::Election,
-        Event::Members(_) | Event::Raft(RaftEvent::Removed | RaftEvent::Replaced) => Kind::Members,
-        Event::SendingSnapshot(..)
-        | Event::SnapshotTaken(_)
-        | Event::SnapshotSent(_)
-        | Event::SnapshotReceived(..) => Kind::Data,
+        Event::Leadership { state: State::PreCandidate, .. }
+        | Event::Leadership { state: State::Follower, leader: None, .. } => return None,
+        Event::Leadership { .. } | Event::ElectionStarted { .. } => Kind::Election,
+        Event::Members(_) => Kind::Members,
+        Event::SendingSnapshot { .. }
+        | Event::SnapshotTaken { .. }
+        | Event::SnapshotSent { .. }
+        | Event::SnapshotReceived { .. } => Kind::Data,
         Event::Repair(repair) if repair.finished_at.is_none() => Kind::Trouble,
-        Event::DiskFree | Event::Repair(_) => Kind::Data,
-        Event::Synced(time) if *time >= SLOW_SYNC => Kind::Trouble,
-        Event::SlowLeader { .. } | Event::TimeoutDoubled(_) | Event::FollowerStalled(_) => {
-            Kind::Trouble
-        }
-        Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
-        Event::Stopped(StopReason::Failed(_)) => Kind::Trouble,
+        Event::Repair(_) => Kind::Data,
+        Event::Synced { latency, .. } if *latency >= SLOW_SYNC => Kind::Trouble,
+        Event::Warning(_) | Event::Stopped(StopReason::Failed(_)) => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,
-        // `Unreachable` events are skipped, because they repeat constantly and the dashboard
-        // already marks unreachable members.
-        _ => return None,
+        _ => return detail_kind(event.detail()?),
+    })
+}
+
+fn detail_kind(detail: &Detail) -> Option<Kind> {
+    Some(match detail {
+        Detail::Raft(RaftEvent::FollowerMatched(_)) => return None,
+        // The dashboard already marks unreachable members.
+        Detail::Disconnected(..) | Detail::Reconnected(_) => return None,
+        Detail::Raft(RaftEvent::VoteRejected(..) | RaftEvent::SteppedDown(_)) => Kind::Election,
+        Detail::Raft(RaftEvent::Removed | RaftEvent::Replaced) => Kind::Members,
+        Detail::DiskFree => Kind::Data,
+        _ => Kind::Trouble,
     })
 }

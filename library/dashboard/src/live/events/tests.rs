@@ -1,11 +1,13 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use littleraft::internal::FatalCause;
+use littleraft::internal::{FatalCause, sample_events};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::LogId;
-use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, TransferReason, VoteRejection};
-use littleraft_core::{Member, Membership, Replacement, Role};
+use littleraft::status::{Campaign, Repair};
+use littleraft_core::{
+    IgnoreReason, Member, Membership, Replacement, Role, StepDown, TransferReason, VoteRejection,
+};
 
 use super::*;
 
@@ -66,6 +68,11 @@ fn members() -> Membership {
     Membership::initial(members)
 }
 
+fn is_traffic(event: &Event) -> bool {
+    use Event::{Received, RoundTrip, Sent, Unreachable};
+    matches!(event, RoundTrip { .. } | Sent { .. } | Received { .. } | Unreachable { .. })
+}
+
 fn all_events() -> Vec<Event> {
     let text: Arc<str> = "secret".into();
     let reasons = [
@@ -80,18 +87,16 @@ fn all_events() -> Vec<Event> {
     ];
     let mut all = vec![
         Event::Members((&members()).into()),
-        Event::SnapshotTaken(AT),
-        Event::SnapshotSent(OTHER),
-        Event::SnapshotReceived(OTHER, AT),
-        Event::DiskFull,
-        Event::DiskFree,
-        Event::TimeoutDoubled(TIME),
-        Event::SlowLeader { round_trip: TIME, sync_lag: TIME, apply_lag: TIME, successor: OTHER },
+        Detail::DiskFull.into(),
+        Detail::DiskFree.into(),
+        Detail::TimeoutDoubled(TIME).into(),
+        Detail::SlowLeader { round_trip: TIME, sync_lag: TIME, apply_lag: TIME, successor: OTHER }
+            .into(),
         Event::Warning("secret".into()),
         Event::Repair(Repair::new("secret".into(), SystemTime::UNIX_EPOCH)),
-        Event::Synced(TIME),
     ];
-    all.extend(raft_events().into_iter().map(Event::Raft));
+    all.extend(sample_events(TIME).into_iter().filter(|event| !is_traffic(event)));
+    all.extend(raft_events().into_iter().map(|event| Detail::Raft(event).into()));
     all.extend(reasons.map(Event::Stopped));
     all
 }
@@ -127,17 +132,15 @@ fn error_texts_are_not_shown() {
 
 #[test]
 fn high_frequency_events_are_hidden() {
-    let constant = [
-        Event::Synced(Duration::from_millis(3)),
-        Event::RoundTrip(OTHER, TIME),
-        Event::Sent(OTHER, 9),
-        Event::Received(OTHER, 9),
-        Event::Unreachable(OTHER),
-        Event::Raft(RaftEvent::FollowerMatched(OTHER)),
-        Event::Raft(leadership(State::Follower, None)),
-        Event::Raft(leadership(State::PreCandidate, None)),
+    let samples = sample_events(Duration::from_millis(3)).into_iter();
+    let frequent =
+        samples.filter(|event| is_traffic(event) || matches!(event, Event::Synced { .. }));
+    let intermediate = [
+        RaftEvent::FollowerMatched(OTHER),
+        leadership(State::Follower, None),
+        leadership(State::PreCandidate, None),
     ];
-    for event in constant {
+    for event in frequent.chain(intermediate.map(|event| Detail::Raft(event).into())) {
         assert_eq!(page_event(|| 0.0, &event), None, "{event}");
     }
 }

@@ -19,6 +19,7 @@ use littleraft_core::{Input, Instant, Member, Now, Raft, ReplicaId, State};
 use self::round_trips::RoundTrips;
 use self::samples::{INFINITE, Lag, Samples, WINDOW};
 use crate::status::Event;
+use crate::status::event::detail::Detail;
 
 /// The minimum time between two samples. Pings are more frequent while a member is missing.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(750);
@@ -175,11 +176,12 @@ impl SlowLeaderDetector {
         self.no_transfer_before = now.monotonic + duration / 3;
         raft.step(now, Input::TransferToFaster(successor));
         let round_trip = self.round_trips.quorum_round_trip(raft, None, Samples::median);
-        Event::SlowLeader {
+        Detail::SlowLeader {
             round_trip,
             sync_lag: self.sync.samples.median(),
             apply_lag: self.apply.samples.median(),
             successor,
         }
+        .into()
     }
 }

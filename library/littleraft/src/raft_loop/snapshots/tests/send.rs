@@ -75,7 +75,7 @@ impl Leader {
             }
         }
         for event in mem::take(&mut self.node().events) {
-            if let Event::SendingSnapshot(..) = event {
+            if let Event::SendingSnapshot { .. } = event {
                 let source = self.file_length().map_or("open view", |_| "open file");
                 actions.insert(0, source.into());
             }
