@@ -9,7 +9,7 @@ use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::{Context, Replica};
-use littleraft_tools::restore::{Restoration, restore_cluster};
+use littleraft_admin::offline::{Restoration, restore_cluster};
 
 #[derive(Default)]
 struct Counter {

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use littleraft_wal::{Disk, RealDisk};
+use littleraft::disk::{Disk, RealDisk};
 use rustix::io::Errno;
 
 const STORE_FILE: &str = "store.redb";

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
-use littleraft_admin::cli::Staging;
-use littleraft_admin::cli::recover::{describe_consequences, describe_survivor};
+use littleraft_admin::cli::{Staging, describe_consequences, describe_survivor};
+use littleraft_admin::offline::{
+    Recovered, Recovery, Survivor, check_recovery, inspect_cluster, preserve_owner, recover_cluster,
+};
 use littleraft_cli::progress;
-use littleraft_tools::preserve_owner;
-use littleraft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
 
 use crate::backup::bump::{self, Bump};
 use crate::data_dir::{DirError, check_layout, store_file};
@@ -42,7 +42,7 @@ pub struct RecoverArgs {
 pub enum RecoverError {
     /// The cluster cannot be recovered from this member.
     #[error(transparent)]
-    Cluster(#[from] littleraft_tools::RecoverError),
+    Cluster(#[from] littleraft_admin::offline::Error),
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -58,8 +58,8 @@ impl RecoverError {
     /// Returns the exit code: 3 for corrupt data and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Cluster(littleraft_tools::RecoverError::Corrupt(_))
-            | Self::Store(StoreError::Corrupt { .. }) => ExitCode::from(3),
+            Self::Cluster(error) if error.is_corrupt() => ExitCode::from(3),
+            Self::Store(StoreError::Corrupt { .. }) => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
     }
@@ -117,9 +117,8 @@ fn inspect(dir: &Path) -> Result<Survivor, RecoverError> {
     let description = describe_survivor(&survivor, dir, |id| format!("{id:x}"));
     io::stdout().write_all(description.as_bytes())?;
     if survivor.membership.member(survivor.replica).is_some_and(|own| own.is_witness) {
-        let replica = survivor.replica;
-        let dir = dir.into();
-        return Err(littleraft_tools::RecoverError::Witness { replica, dir }.into());
+        // This fails with the reason why a witness cannot be recovered.
+        check_recovery(dir, &Recovery::accept_data_loss())?;
     }
     Ok(survivor)
 }

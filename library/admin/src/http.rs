@@ -19,8 +19,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The reason why a request to an admin endpoint failed.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RequestError {
+pub(crate) enum RequestError {
     /// The request had no effect, and a retry may succeed.
     #[error("{0}")]
     Unavailable(String),

@@ -14,8 +14,9 @@
 //! ```
 //!
 //! [`Admin`] lists the routes. The binary `littleraft-admin` is their client, and the module `cli`
-//! adds its subcommands to your own binary. [`shutdown_signal`] begins a graceful shutdown.
-//! The guide [Operate a service] shows how to use all of them.
+//! adds its subcommands to your own binary. [`shutdown_signal`] begins a graceful shutdown, and
+//! [`offline`] has backups and quorum-loss recovery as functions. The guide [Operate a service]
+//! shows how to use all of them.
 //!
 //! [Operate a service]: https://docs.rs/littleraft/latest/littleraft/guide/administration/
 //!
@@ -37,6 +38,7 @@ mod endpoint;
 mod expiry;
 mod http;
 mod metrics;
+pub mod offline;
 mod protocol;
 mod ready;
 mod shutdown;
@@ -47,7 +49,6 @@ pub use prometheus;
 
 pub use self::endpoint::{Admin, ServeError};
 pub use self::expiry::register_certificate_metric;
-pub use self::http::RequestError;
 pub use self::metrics::register_metrics;
 #[cfg(feature = "groups")]
 pub use self::shutdown::groups_shutdown_signal;

@@ -28,12 +28,16 @@
 //! # Reading the source
 //!
 //! A [`Recorder`] turns the status and the events of one replica into reports. `live/merge`
-//! combines the reports of all members into [`frame`]s, and `live/http` streams these to the
+//! combines the reports of all members into frames, and `live/http` streams these to the
 //! browser. The front end is in the `web` directory, and needs no build step.
 
 #![warn(missing_debug_implementations)]
 
+// The demo and the playground produce frames of their own.
+#[doc(hidden)]
 pub mod frame;
 mod live;
 
-pub use live::{Dashboard, Peers, Recorder, now};
+#[doc(hidden)]
+pub use live::now;
+pub use live::{Dashboard, Peers, Recorder};

@@ -30,6 +30,7 @@ pub enum Error {
     Removed(u64),
     /// The process may not open enough files for another group.
     #[error("the process may open {limit} files, but its groups need {needed}; raise `ulimit -Hn`")]
+    #[non_exhaustive]
     TooFewDescriptors {
         /// The limit of the process.
         limit: u64,
@@ -38,6 +39,7 @@ pub enum Error {
     },
     /// The replica of a group has refused to start. The other groups are not affected.
     #[error("group {group} cannot start: {source}")]
+    #[non_exhaustive]
     Start {
         /// The group.
         group: u64,
@@ -49,6 +51,7 @@ pub enum Error {
     Locked(PathBuf),
     /// The host's directory, its port or a thread is unavailable.
     #[error("{context}: {source}")]
+    #[non_exhaustive]
     Io {
         /// The operation that has failed.
         context: String,

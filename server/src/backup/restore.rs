@@ -13,7 +13,7 @@ use clap::Args;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::DurableStateMachine;
 use littleraft_admin::cli::Staging;
-use littleraft_tools::restore::{Restoration, restore_cluster};
+use littleraft_admin::offline::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
 use super::{Backup, BackupArgs};
@@ -98,7 +98,7 @@ pub enum RestoreError {
     Store(#[from] StoreError),
     /// The log cannot be created.
     #[error(transparent)]
-    Cluster(#[from] littleraft_tools::RecoverError),
+    Cluster(#[from] littleraft_admin::offline::Error),
 }
 
 /// A restored member that is ready to start.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::{ArgAction, Args};
 use littleraft::error::StartError;
 use littleraft::membership::Member;
+use littleraft_admin::offline::former_member;
 use littleraft_cli::times::seconds;
-use littleraft_tools::inspect::former_member;
 
 /// Self-healing flags.
 #[derive(Args, Clone, Debug)]

@@ -1,13 +1,10 @@
 //! The identity that an existing data directory has recorded for its member.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use littleraft::error::StartError;
 use littleraft::membership::{Member, ReplicaId};
-use littleraft_tools::inspect;
-use littleraft_tools::recover::inspect_cluster;
-use littleraft_wal::{OfflineWal, Options, RealDisk};
+use littleraft_admin::offline::{inspect_cluster, member_id, restored_member};
 
 use super::initial_members::DEFAULT_PEER_URL;
 use super::{ConfigError, ServeArgs, authority, is_same_endpoint, replica_id};
@@ -31,16 +28,19 @@ pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>
         _ => ConfigError::NoVolume(error.to_string()),
     })?;
     let flag = &args.member.initial_advertise_peer_urls;
-    let (id, listed) = match inspect::identity(data_dir).ok().flatten() {
-        Some(identity) if identity.joined_cluster().is_some() => {
-            let id = identity.replica;
+    let (id, listed) = match member_id(data_dir).ok().flatten() {
+        Some(id) => {
             // Reading the log takes time, so avoid it if the flag has the original address.
             let from_log = || {
                 if replica_id(flag) == id { None } else { in_log(data_dir, id) }
             };
             (id, former.filter(|own| own.id == id).or_else(from_log))
         }
-        _ => match restored(data_dir).or(former.filter(|own| !is_described(args, own))) {
+        None => match restored_member(data_dir)
+            .ok()
+            .flatten()
+            .or(former.filter(|own| !is_described(args, own)))
+        {
             Some(own) => (own.id, Some(own)),
             None => return Ok(None),
         },
@@ -53,13 +53,6 @@ pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>
 fn in_log(data_dir: &Path, id: ReplicaId) -> Option<Member> {
     let survivor = inspect_cluster(data_dir).ok()?;
     survivor.membership.member(id).cloned()
-}
-
-/// Returns the member that a restore has created, if its cluster has not been bootstrapped yet.
-fn restored(data_dir: &Path) -> Option<Member> {
-    let log = OfflineWal::read(Arc::new(RealDisk), data_dir, Options::default()).ok()??;
-    let base = Some(&log.restored().base).filter(|base| base.position.index > 0)?;
-    base.membership.member(log.identity().replica).map(Member::from)
 }
 
 /// Returns whether the flags describe the member `former`, which has lost its data. The operator

@@ -15,7 +15,6 @@ use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
 use littleraft::membership::ReplicaId;
 use littleraft_cli::client::{Connection, TlsArgs, watch_views};
-use littleraft_dashboard::frame::Frame;
 use littleraft_dashboard::{Dashboard, Peers};
 use parking_lot::Mutex;
 use tonic::Status;
@@ -76,16 +75,11 @@ impl Peers for Members {
         })
     }
 
-    fn adjust(&self, frame: &mut Frame) {
-        for member in self.api.members() {
-            let id = ReplicaId(member.id).to_string();
-            let replica = frame.replicas.iter_mut().find(|replica| replica.id == id);
-            if let Some(replica) = replica {
-                // A member has no name until it has started.
-                let name = Some(member.name).filter(|name| !name.is_empty());
-                replica.name = name.unwrap_or_else(|| format!("{:x}", member.id));
-            }
-        }
+    fn name(&self, id: ReplicaId) -> String {
+        let member = self.api.members().into_iter().find(|member| member.id == id.0);
+        // A member has no name until it has started.
+        let name = member.map(|member| member.name).filter(|name| !name.is_empty());
+        name.unwrap_or_else(|| format!("{id:x}"))
     }
 }
 

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use clap::Parser;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
+use littleraft_admin::offline::{Restoration, restore_cluster};
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use littleraft_test_support::until;
-use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use super::*;
 use crate::command::command::Kind;

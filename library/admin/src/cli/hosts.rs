@@ -19,7 +19,7 @@ type Reports = BTreeMap<u64, (String, Result<HostReport, String>)>;
 
 /// The arguments of `drain`.
 #[derive(clap::Args, Clone, Debug)]
-pub struct DrainArgs {
+pub(super) struct DrainArgs {
     /// End the drain, so that the host receives its share of the leaders again
     #[arg(long)]
     cancel: bool,

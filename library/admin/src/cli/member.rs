@@ -10,8 +10,7 @@ use crate::protocol::Change;
 
 /// The subcommands of `member`.
 #[derive(clap::Subcommand, Clone, Debug)]
-#[non_exhaustive]
-pub enum MemberCommand {
+pub(super) enum MemberCommand {
     /// List the members
     List,
     /// Add a replica before it is started. It becomes a voter once it has caught up
@@ -59,7 +58,7 @@ pub enum MemberCommand {
 
 /// The argument that describes a replica.
 #[derive(clap::Args, Clone, Debug)]
-pub struct MemberArg {
+pub(super) struct MemberArg {
     /// ID and peer address of the replica, such as 4=10.0.0.4:7000
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_member)]
     member: (u64, String),

@@ -24,11 +24,12 @@
 
 mod backup;
 mod client;
+mod error;
 mod hosts;
 mod member;
 mod output;
 mod platform;
-pub mod recover;
+mod recover;
 mod restore;
 mod staging;
 mod status;
@@ -40,27 +41,31 @@ use std::path::{Path, PathBuf};
 
 use littleraft::membership::ReplicaId;
 use littleraft::raw::DurableStateMachine;
-use littleraft_tools::RecoverError;
 use serde_json::json;
 
 use self::client::{Client, Target};
-pub use self::hosts::DrainArgs;
-pub use self::member::{MemberArg, MemberCommand};
+pub use self::error::CommandError;
+use self::error::Error;
+use self::hosts::DrainArgs;
+use self::member::MemberCommand;
 use self::output::Output;
 use self::recover::RecoverArgs;
-pub use self::restore::RestoreArgs;
+pub use self::recover::{describe_consequences, describe_survivor};
+use self::restore::RestoreArgs;
 pub use self::staging::Staging;
-pub use self::timing::TimingCommand;
-use crate::http::RequestError;
+use self::timing::TimingCommand;
 
 /// The default state directory of a durable state machine, within the data directory.
 const STATE_DIR: &str = "state";
 
-/// All subcommands.
+/// The subcommands `status`, `member`, `move-leader`, `timing`, `backup`, `drain`, `restore` and
+/// `recover`. Flatten this type into the subcommands of your own [`clap::Parser`].
+#[derive(Clone, Debug)]
+pub struct Command(Subcommand);
+
 #[derive(clap::Subcommand, Clone, Debug)]
 #[command(about = None, long_about = None)]
-#[non_exhaustive]
-pub enum Command {
+enum Subcommand {
     /// The subcommands for a running cluster.
     #[command(flatten)]
     Cluster(ClusterCommand),
@@ -75,8 +80,7 @@ pub enum Command {
 /// The subcommands that send requests to admin endpoints.
 #[derive(clap::Subcommand, Clone, Debug)]
 #[command(about = None, long_about = None)]
-#[non_exhaustive]
-pub enum ClusterCommand {
+enum ClusterCommand {
     /// Print the status of each replica. Fails unless all replicas are healthy. A digest mismatch
     /// is only a warning. Without --group, hosts with groups print one row each
     Status(ClusterArgs),
@@ -118,7 +122,7 @@ pub enum ClusterCommand {
 
 /// The flags of every [`ClusterCommand`].
 #[derive(clap::Args, Clone, Debug)]
-pub struct ClusterArgs {
+struct ClusterArgs {
     /// ID of the group, if the endpoints belong to hosts with groups
     #[arg(long, global = true, value_name = "ID")]
     group: Option<u64>,
@@ -128,71 +132,6 @@ pub struct ClusterArgs {
     target: Target,
 }
 
-/// The reason why a command failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
-    /// No endpoint was given.
-    #[error("no endpoint is known; set --endpoints or LITTLE_RAFT_ENDPOINTS")]
-    NoEndpoints,
-    /// No endpoint has returned its status, for these reasons.
-    #[error(
-        "cannot reach a replica ({}); check the admin addresses and the credentials",
-        .0.join(", ")
-    )]
-    Unreachable(Vec<String>),
-    /// These two endpoints belong to different clusters, each of which has a leader.
-    #[error(
-        "{0} and {1} belong to different clusters; nothing was changed; run `status` with each as the only endpoint"
-    )]
-    SeveralClusters(String, String),
-    /// The command needs a group, because the endpoints belong to hosts with groups.
-    #[error("the host runs many groups; select one with --group")]
-    NoGroup,
-    /// `drain` was given several endpoints, or that of a single replica.
-    #[error("`drain` needs exactly one endpoint, that of a host with groups; set --endpoints")]
-    NotOneHost,
-    /// A request has failed.
-    #[error(transparent)]
-    Request(#[from] RequestError),
-    /// The response to a change was lost, for this reason.
-    #[error("the request may or may not take effect; {0}")]
-    Unknown(String),
-    /// The transfer of a backup has ended early.
-    #[error("the download is incomplete ({0}); see the replica's log")]
-    Download(RequestError),
-    /// `status` has found unhealthy replicas.
-    #[error("only {healthy} of {total} replicas are healthy")]
-    Unhealthy {
-        /// The number of healthy members.
-        healthy: usize,
-        /// The number of members.
-        total: usize,
-    },
-    /// `status` has found unhealthy hosts.
-    #[error("only {healthy} of {total} hosts are healthy")]
-    UnhealthyHosts {
-        /// The number of healthy hosts.
-        healthy: usize,
-        /// The number of hosts.
-        total: usize,
-    },
-    /// A backup is unreadable, truncated or corrupt.
-    #[error("cannot use the backup {}: {source}; nothing was changed", path.display())]
-    Backup {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        source: io::Error,
-    },
-    /// A restore or a recovery is not possible.
-    #[error(transparent)]
-    Recover(#[from] RecoverError),
-    /// A file, the state machine or the output has failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
 impl Command {
     /// Runs the command without opening a state machine, as the binary `littleraft-admin` does.
     /// `restore` and `recover` block the thread.
@@ -200,13 +139,14 @@ impl Command {
     /// # Errors
     /// Returns an error if the cluster is unreachable or rejects the request, or if a backup or a
     /// data directory is unusable.
-    pub async fn run(&self) -> Result<(), Error> {
-        match self {
-            Self::Cluster(command) => command.run().await,
-            Self::Drain(args) => args.run().await,
-            Self::Restore(args) => args.run(),
-            Self::Recover(args) => args.run(),
-        }
+    pub async fn run(&self) -> Result<(), CommandError> {
+        let result = match &self.0 {
+            Subcommand::Cluster(command) => command.run().await,
+            Subcommand::Drain(args) => args.run().await,
+            Subcommand::Restore(args) => args.run(),
+            Subcommand::Recover(args) => args.run(),
+        };
+        result.map_err(CommandError)
     }
 
     /// Like [`run`](Self::run), with the function that you pass to
@@ -218,12 +158,37 @@ impl Command {
     pub async fn run_durable<M: DurableStateMachine>(
         &self,
         open: impl FnOnce(&Path) -> io::Result<M>,
-    ) -> Result<(), Error> {
-        match self {
-            Self::Cluster(_) | Self::Drain(_) => self.run().await,
-            Self::Restore(args) => args.run_durable(open),
-            Self::Recover(args) => args.run_durable(open),
+    ) -> Result<(), CommandError> {
+        match &self.0 {
+            Subcommand::Cluster(_) | Subcommand::Drain(_) => self.run().await,
+            Subcommand::Restore(args) => args.run_durable(open).map_err(CommandError),
+            Subcommand::Recover(args) => args.run_durable(open).map_err(CommandError),
         }
+    }
+}
+
+// clap derives these traits only for an enum, whose variants would be public.
+impl clap::FromArgMatches for Command {
+    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        Subcommand::from_arg_matches(matches).map(Self)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+        self.0.update_from_arg_matches(matches)
+    }
+}
+
+impl clap::Subcommand for Command {
+    fn augment_subcommands(command: clap::Command) -> clap::Command {
+        Subcommand::augment_subcommands(command)
+    }
+
+    fn augment_subcommands_for_update(command: clap::Command) -> clap::Command {
+        Subcommand::augment_subcommands_for_update(command)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        Subcommand::has_subcommand(name)
     }
 }
 

@@ -5,10 +5,11 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use crate::offline::{
+    Recovered, Recovery, Survivor, check_recovery, preserve_owner, recover_cluster,
+};
 use littleraft::membership::{Member, ReplicaId};
 use littleraft::raw::{DurableStateMachine, LogId};
-use littleraft_tools::preserve_owner;
-use littleraft_tools::recover::{Recovered, Recovery, Survivor, check_recovery, recover_cluster};
 use serde_json::json;
 
 use super::output::Output;
@@ -24,7 +25,7 @@ pub(super) const NEXT_STEPS: &str = "\
 
 /// The arguments of `recover`.
 #[derive(clap::Args, Clone, Debug)]
-pub struct RecoverArgs {
+pub(super) struct RecoverArgs {
     /// Data directory of a stopped member. That of a group is DIR/groups/ID/data
     #[arg(long)]
     data_dir: PathBuf,

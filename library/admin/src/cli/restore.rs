@@ -6,10 +6,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::offline::{Backup, Restoration};
 use littleraft::disk::{Disk, RealDisk};
 use littleraft::raw::{DurableStateMachine, Stager};
-use littleraft_tools::backup::Backup;
-use littleraft_tools::restore::Restoration;
 use serde_json::json;
 
 use super::backup::{backup_error, verify};
@@ -21,7 +20,7 @@ use super::{Error, STATE_DIR};
 
 /// The arguments of `restore`.
 #[derive(clap::Args, Clone, Debug)]
-pub struct RestoreArgs {
+pub(super) struct RestoreArgs {
     /// File that `backup` has written
     backup: PathBuf,
     /// Data directory to create. It must be empty if it exists. That of a group is

@@ -82,7 +82,7 @@ impl<'a> Staging<'a> {
             let work_dir = WorkDir::near(self.data_dir).map_err(failed)?;
             return fill(&work_dir.path().join("data"));
         }
-        littleraft_tools::preserve_owner(self.data_dir, || {
+        crate::offline::preserve_owner(self.data_dir, || {
             // Declared first, so that the lock is held until a failed restore has been removed.
             let mut lock = None;
             let created = WorkDir::create(|| self.claim(&mut lock))?;

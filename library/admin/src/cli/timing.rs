@@ -12,8 +12,7 @@ use super::output::Output;
 
 /// The subcommands of `timing`.
 #[derive(clap::Subcommand, Clone, Debug)]
-#[non_exhaustive]
-pub enum TimingCommand {
+pub(super) enum TimingCommand {
     /// Print the heartbeat interval and the election timeout
     Get,
     /// Change the heartbeat interval or the election timeout of all current and future replicas

@@ -3,13 +3,13 @@
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
+use crate::offline::take_backup;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Router};
 use futures_util::{StreamExt, stream};
 use littleraft::raw::{RawStateMachine, Snapshot};
-use littleraft_tools::backup::take_backup;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;

@@ -44,7 +44,7 @@ const BODY_BYTES_MAX: usize = 16 << 10;
 /// | `/ready` | no | 200 if the replica can serve a read, or 503 with the reason |
 /// | `/metrics` | no | Prometheus metrics |
 /// | `/dashboard` | yes | The dashboard. A browser's password is the token, with any user name. |
-/// | `/backup` | yes | A [backup](littleraft_tools::backup) |
+/// | `/backup` | yes | A [backup](crate::offline::take_backup) |
 /// | `/status`, `/members`, `/leader`, `/timing` | yes | The API of the command-line tool |
 ///
 /// The read is linearizable, so a lagging replica is not ready. Neither is a learner that awaits

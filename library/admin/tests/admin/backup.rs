@@ -8,7 +8,7 @@ use axum::Router;
 use axum::routing::get;
 use futures_util::FutureExt;
 use littleraft::raw::Snapshot;
-use littleraft_tools::backup::{Backup, take_backup};
+use littleraft_admin::offline::{Backup, take_backup};
 
 use crate::fixture::http::{Client, Server, runtime};
 use crate::fixture::machines::{App, Counter, Store, UNWRITABLE};

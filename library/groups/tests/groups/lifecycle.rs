@@ -136,7 +136,8 @@ async fn group_cannot_choose_its_directory() {
     let test = Test::new(app);
     test.run(async |cluster| {
         for result in [cluster.groups(1).open(1), cluster.groups(1).get(1)] {
-            let Err(Error::Start { group: 1, source: StartError::Config(text) }) = result else {
+            let Err(Error::Start { group: 1, source: StartError::Config(text), .. }) = result
+            else {
                 panic!("{result:?}");
             };
             assert!(text.contains("`data_dir`"), "{text}");

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use littleraft::internal::{FatalCause, StorageError};
-use littleraft_tools::recover::inspect_cluster;
+use littleraft_admin::offline::inspect_cluster;
 use tempfile::TempDir;
 
 use crate::common::hosts::{FIRST, Hosts, propose};

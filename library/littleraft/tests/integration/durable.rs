@@ -7,7 +7,7 @@ use littleraft::config::Timing;
 use littleraft::error::{ProposeError, StartError, StopReason, UnknownCause};
 use littleraft::internal::FatalCause;
 use littleraft::status::State;
-use littleraft_tools::recover::inspect_cluster;
+use littleraft_admin::offline::inspect_cluster;
 use tempfile::TempDir;
 
 use crate::common::hosts::Hosts;

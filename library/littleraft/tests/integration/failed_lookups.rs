@@ -6,9 +6,10 @@ use std::time::UNIX_EPOCH;
 
 use littleraft::disk::Disk;
 use littleraft::error::StartError;
+use littleraft_admin::offline::Restoration;
+use littleraft_admin::offline::internal::RecoveryEnv;
+use littleraft_admin::offline::internal::restore_cluster_in;
 use littleraft_test_support::FaultyDisk;
-use littleraft_tools::recover::RecoveryEnv;
-use littleraft_tools::restore::{Restoration, restore_cluster_in};
 
 use crate::common::{Journal, VirtualTime, test_builder};
 

@@ -5,9 +5,9 @@ use littleraft::error::{MembersError, StartError, Unavailable};
 use littleraft::internal::JoinCause;
 use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
+use littleraft_admin::offline::{Recovery, recover_cluster};
 use littleraft_core::join::{JoinOutcome, JoinRejection};
 use littleraft_core::message::Body;
-use littleraft_tools::recover::{Recovery, recover_cluster};
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{

@@ -6,9 +6,9 @@ use std::time::Duration;
 use littleraft::config::Timing;
 use littleraft::error::StartError;
 use littleraft::{Builder, Replica};
+use littleraft_admin::offline::internal::Cause;
+use littleraft_admin::offline::{Recovery, recover_cluster};
 use littleraft_core::message::Body;
-use littleraft_tools::RecoverError;
-use littleraft_tools::recover::{Recovery, recover_cluster};
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_status, await_voters, commands};
@@ -67,7 +67,7 @@ fn survivor_without_the_initial_state_is_not_recovered() {
     let hosts = Hosts::new();
     bootstrap_only(&hosts);
     let error = recover_cluster(hosts.data(2), &Recovery::accept_data_loss()).unwrap_err();
-    assert!(matches!(error, RecoverError::NoReplica { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::NoReplica { .. }), "{error}");
 }
 
 #[test]

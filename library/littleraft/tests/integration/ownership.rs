@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::path::Path;
 
+use littleraft_admin::offline::preserve_owner;
 use littleraft_test_support::skipped;
-use littleraft_tools::preserve_owner;
 use tempfile::TempDir;
 
 const ROOT: u32 = 0;

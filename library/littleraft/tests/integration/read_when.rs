@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use littleraft::error::{ReadError, Unavailable};
 use littleraft::raw::Snapshot;
 use littleraft::{Pending, Replica};
+use littleraft_admin::offline::{Backup, take_backup};
 use littleraft_core::message::Body;
-use littleraft_tools::backup::{Backup, take_backup};
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_status, await_voters, compact, propose};

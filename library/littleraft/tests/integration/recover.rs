@@ -7,10 +7,10 @@ use littleraft::disk::RealDisk;
 use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachine};
 use littleraft::{Builder, Replica};
+use littleraft_admin::offline::internal::Cause;
+use littleraft_admin::offline::{Recovery, inspect_cluster, recover_cluster};
 use littleraft_core::{Codec, SnapshotMeta};
 use littleraft_test_support::copy_dir;
-use littleraft_tools::RecoverError;
-use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::{Hosts, await_leadership, find_leader};
@@ -209,7 +209,7 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     let intact = fs::read(&received).expect("file should be readable");
     fs::write(&received, &intact[..intact.len() - 1]).expect("write should succeed");
     let error = inspect_cluster(hosts.data(3)).expect_err("inspection should fail");
-    assert!(matches!(error, RecoverError::Corrupt(_)), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::Corrupt(_)), "{error}");
     fs::write(&received, intact).expect("write should succeed");
 
     let recovered = recover_cluster(hosts.data(3), &accept()).expect("recovery should succeed");
@@ -276,7 +276,7 @@ fn rejection(at: &Path) -> String {
     let message = error.to_string();
     match &inspected {
         // This error applies only to the recovery, not to the inspection.
-        Ok(()) => assert!(matches!(error, RecoverError::Alone { .. })),
+        Ok(()) => assert!(matches!(error.offline_cause(), Cause::Alone { .. })),
         Err(error) => assert_eq!(error.to_string(), message),
     }
     message
@@ -320,7 +320,7 @@ fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let last = inspect_cluster(hosts.data(3)).unwrap().last;
     let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
     let error = recover_cluster(hosts.data(3), &ahead).expect_err("recovery should fail");
-    assert!(matches!(error, RecoverError::StateMachineMismatch { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::StateMachineMismatch { .. }), "{error}");
 }
 
 /// The store crashed after it had stored two commands by itself, and before their `commit`.
@@ -367,7 +367,7 @@ fn recovery_rejects_a_store_that_is_ahead_of_the_log() {
     store.write().unwrap();
     let survivor = inspect_cluster(hosts.data(4)).unwrap();
     let error = recover_cluster(hosts.data(4), &accept().machine(&store)).unwrap_err();
-    assert!(matches!(error, RecoverError::StateMachineAhead { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::StateMachineAhead { .. }), "{error}");
     assert_eq!(inspect_cluster(hosts.data(4)).unwrap(), survivor);
 
     // An empty log does not help, even after a start has created it.
@@ -375,6 +375,6 @@ fn recovery_rejects_a_store_that_is_ahead_of_the_log() {
     stop([hosts.start_store(hosts.initial(1, 3))]);
     let recovery = accept().machine(&hosts.open_store(1, Mode::PerCommand));
     let error = recover_cluster(hosts.data(1), &recovery).unwrap_err();
-    assert!(matches!(error, RecoverError::NoReplica { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::NoReplica { .. }), "{error}");
     assert!(error.to_string().contains("import"), "{error}");
 }

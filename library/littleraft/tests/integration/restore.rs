@@ -4,11 +4,11 @@ use littleraft::Replica;
 use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
 use littleraft::raw::{DurableStateMachine, Encoding};
+use littleraft_admin::offline::internal::Cause;
+use littleraft_admin::offline::{Restoration, restore_cluster};
 use littleraft_core::join::JoinRejection;
 use littleraft_core::message::Body;
 use littleraft_test_support::copy_dir;
-use littleraft_tools::RecoverError;
-use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_joining, await_rejection, await_voters, with_token};
@@ -166,8 +166,8 @@ fn restore_rejects_existing_directory_and_non_member() {
         |id| restore_cluster(hosts.data(id), &Restoration::new(id, hosts.members(3), "backup"));
     restore(1).unwrap();
     let error = restore(1).unwrap_err();
-    assert!(matches!(error, RecoverError::Exists { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::Exists { .. }), "{error}");
     let error = restore(4).unwrap_err();
-    assert!(matches!(error, RecoverError::NotAMember { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::NotAMember { .. }), "{error}");
     assert!(!hosts.data(4).exists());
 }

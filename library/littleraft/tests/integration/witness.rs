@@ -9,10 +9,10 @@ use littleraft::error::{ChangeErrorKind, MembersError, StartError, TransferError
 use littleraft::membership::{MemberChange, ReplicaId, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
+use littleraft_admin::offline::internal::Cause;
+use littleraft_admin::offline::{Recovery, recover_cluster};
 use littleraft_core::join::JoinRejection;
 use littleraft_core::{HardState, Identity, LogId, Member, Membership, SnapshotMeta, Write};
-use littleraft_tools::RecoverError;
-use littleraft_tools::recover::{Recovery, recover_cluster};
 use littleraft_wal::{Options, Wal};
 
 use crate::common::hosts::{Hosts, await_leadership, await_rejection, find_leader};
@@ -237,7 +237,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
     );
     let error = recover_cluster(hosts.data(3), &Recovery::accept_data_loss());
     let error = error.expect_err("a witness should not be recoverable");
-    assert!(matches!(error, RecoverError::Witness { .. }), "{error}");
+    assert!(matches!(error.offline_cause(), Cause::Witness { .. }), "{error}");
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn code_blocks<'a>(document: &'a str, language: &'a str) -> impl Iterator<Item =
 
 /// Returns the library's doc comments without the hidden lines of their doctests.
 fn doc_comments() -> String {
-    let crates = ["library/littleraft/src", "library/tools/src", "library/admin/src"];
+    let crates = ["library/littleraft/src", "library/admin/src"];
     let code = sources(&crates, "rs");
     let lines = code.lines().map(str::trim);
     let comments = lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));

@@ -104,7 +104,7 @@ fn server_sources() -> String {
         "server/cli",
         "library/littleraft",
         "library/core",
-        "library/tools",
+        "library/admin",
         "library/wal",
         "library/net",
     ];

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use crate::host::system_time;
+use littleraft_admin::offline::Recovery;
+use littleraft_admin::offline::internal::{RecoveryEnv, recover_cluster_in};
 use littleraft_testing::internal::disk::{Failure, LOG_DIR};
-use littleraft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
 
 use crate::state_machine::Simulated;
 use crate::world::World;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use crate::host::system_time;
 use littleraft::raw::Kind;
+use littleraft_admin::offline::Restoration;
+use littleraft_admin::offline::internal::RecoveryEnv;
+use littleraft_admin::offline::internal::restore_cluster_in;
 use littleraft_testing::internal::disk::{LOG_DIR, SimDisk};
-use littleraft_tools::recover::RecoveryEnv;
-use littleraft_tools::restore::{Restoration, restore_cluster_in};
 
 use super::World;
 use crate::bootstrap::{InitialState, Members};

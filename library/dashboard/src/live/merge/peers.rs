@@ -1,5 +1,6 @@
 //! The connections to the dashboards of other members.
 
+use littleraft::membership::ReplicaId;
 use std::io;
 use std::pin::Pin;
 
@@ -33,8 +34,20 @@ pub trait Peers: Send + Sync + 'static {
         })
     }
 
-    /// Changes a frame before it is shown, for example to name the replicas.
-    fn adjust(&self, _frame: &mut Frame) {}
+    /// Returns the name under which a replica is shown. The default is its id.
+    fn name(&self, id: ReplicaId) -> String {
+        id.to_string()
+    }
+
+    /// Changes a frame before it is shown, for the demo.
+    #[doc(hidden)]
+    fn adjust(&self, frame: &mut Frame) {
+        for replica in &mut frame.replicas {
+            if let Ok(id) = replica.id.parse() {
+                replica.name = self.name(ReplicaId(id));
+            }
+        }
+    }
 }
 
 /// A fixed list of `http://` URLs.

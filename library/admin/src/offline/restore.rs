@@ -19,8 +19,8 @@ use littleraft_core::{
 };
 use littleraft_wal::Options;
 
+use super::error::{Cause, Error};
 use super::recover::{RecoveryEnv, entry};
-use crate::error::RecoverError;
 
 /// The position after which the log of a restored cluster starts.
 const BEGIN: LogId = LogId::new(1, 1);
@@ -163,7 +163,7 @@ impl Restoration {
 /// cluster, and members that were restored from a different backup.
 ///
 /// ```
-/// use littleraft_tools::restore::{Restoration, restore_cluster};
+/// use littleraft_admin::offline::{Restoration, restore_cluster};
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let base = tempfile::tempdir()?;
@@ -180,10 +180,7 @@ impl Restoration {
 /// # Errors
 ///
 /// Fails if the replica is not a member, the directory already exists, or an I/O error occurs.
-pub fn restore_cluster(
-    dir: impl AsRef<Path>,
-    restoration: &Restoration,
-) -> Result<u64, RecoverError> {
+pub fn restore_cluster(dir: impl AsRef<Path>, restoration: &Restoration) -> Result<u64, Error> {
     restore_cluster_in(&RecoveryEnv::real(), dir.as_ref(), restoration)
 }
 
@@ -192,12 +189,11 @@ pub fn restore_cluster(
 /// # Errors
 ///
 /// See [`restore_cluster`].
-#[doc(hidden)]
 pub fn restore_cluster_in(
     env: &RecoveryEnv,
     dir: &Path,
     restoration: &Restoration,
-) -> Result<u64, RecoverError> {
+) -> Result<u64, Error> {
     create_storage(env, dir, restoration)?.append(&restoration.first_write())?;
     Ok(restoration.cluster())
 }
@@ -208,7 +204,7 @@ pub(crate) fn restore_view(
     restoration: &Restoration,
     view: impl Snapshot,
     stager: Option<&dyn Stager>,
-) -> Result<u64, RecoverError> {
+) -> Result<u64, Error> {
     let sessions = restoration.sessions().to_bytes();
     let mut snapshot = FullSnapshot { sessions, view };
     let mut storage = create_storage(&RecoveryEnv::real(), dir, restoration)?;
@@ -249,17 +245,17 @@ fn create_storage(
     env: &RecoveryEnv,
     dir: &Path,
     restoration: &Restoration,
-) -> Result<Storage, RecoverError> {
+) -> Result<Storage, Error> {
     let replica = restoration.replica;
     if !restoration.members.iter().any(|member| member.id == replica) {
         let dir = dir.into();
-        return Err(RecoverError::NotAMember { replica, dir });
+        return Err(Cause::NotAMember { replica, dir }.into());
     }
     let device = env.disk.device(dir).map_err(|error| {
         StorageError::fatal(format!("cannot access {}: {error}", dir.display()))
     })?;
     if device.is_some() {
-        return Err(RecoverError::Exists { dir: dir.into() });
+        return Err(Cause::Exists { dir: dir.into() }.into());
     }
     let identity = Identity { cluster: 0, replica, directory_id: env.random };
     Ok(Storage::open(env.disk.clone(), dir, Options::default(), &identity)?)

@@ -1,19 +1,18 @@
 //! Backups of any state machine, in its own snapshot format.
 //!
-//! A backup is a header followed by an [exported snapshot](littleraft::raw::ExportedSnapshot). Each
-//! of the two ends in a CRC-32C.
+//! A backup is a header followed by an exported snapshot. Each of the two ends in a CRC-32C.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
 
 use littleraft::Replica;
 use littleraft::error::ReadError;
-use littleraft::internal::read_with;
-use littleraft::raw::{ExportedSnapshot, Kind, RawStateMachine, Snapshot, Stager};
+use littleraft::internal::{ExportedSnapshot, read_with};
+use littleraft::raw::{Kind, RawStateMachine, Snapshot, Stager};
 use littleraft_core::{ClusterTime, LogId, ReplicaId};
 
-use crate::error::RecoverError;
-use crate::restore::{Restoration, restore_view};
+use super::error::{Cause, Error};
+use super::restore::{Restoration, restore_view};
 
 /// The start of the header. It is followed by five numbers in little-endian order.
 const MAGIC: &[u8] = b"Little Raft backup, format 1\n";
@@ -104,7 +103,7 @@ impl Backup {
         restoration
     }
 
-    /// Like [`restore_cluster`](crate::restore::restore_cluster), but bootstraps the cluster from
+    /// Like [`restore_cluster`](super::restore_cluster), but bootstraps the cluster from
     /// this backup, which `input` must read again. `restoration` must come from
     /// [`restoration`](Self::restoration).
     ///
@@ -119,15 +118,15 @@ impl Backup {
         dir: &Path,
         restoration: &Restoration,
         stager: Option<&dyn Stager>,
-    ) -> Result<u64, RecoverError> {
+    ) -> Result<u64, Error> {
         if self.header.has_stager && stager.is_none() {
-            return Err(RecoverError::NeedsStager);
+            return Err(Cause::NeedsStager.into());
         }
         let header = Header::read(&mut input).map_err(|error| {
-            RecoverError::Corrupt(format!("the backup has changed or is unreadable: {error}"))
+            Cause::Corrupt(format!("the backup has changed or is unreadable: {error}"))
         })?;
         if header != self.header {
-            return Err(RecoverError::Corrupt("the backup has changed".into()));
+            return Err(Cause::Corrupt("the backup has changed".into()).into());
         }
         restore_view(dir, restoration, BackupState(Some(input)), stager)
     }

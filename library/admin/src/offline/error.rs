@@ -12,8 +12,25 @@ use thiserror::Error;
 /// Nothing was changed, unless the storage failed partway through. In that case, repeat the call to
 /// resume.
 #[derive(Clone, Debug, Error)]
-#[non_exhaustive]
-pub enum RecoverError {
+#[error(transparent)]
+pub struct Error(Box<Cause>);
+
+impl Error {
+    /// Returns whether data in the directory or the backup is missing or corrupt.
+    pub fn is_corrupt(&self) -> bool {
+        matches!(*self.0, Cause::Corrupt(_))
+    }
+
+    /// Returns the exact cause, for our own tests.
+    #[doc(hidden)]
+    pub fn offline_cause(&self) -> &Cause {
+        &self.0
+    }
+}
+
+/// The cause of an [`Error`](struct@Error).
+#[derive(Clone, Debug, Error)]
+pub enum Cause {
     /// The directory contains no replica data.
     #[error(
         "{} contains no replica data; specify the data directory of a replica that has log \
@@ -113,17 +130,31 @@ pub enum RecoverError {
     /// The directory is locked by another process or was written by a newer version, or an I/O
     /// error occurred.
     #[error(transparent)]
-    Storage(#[from] StorageError),
+    Storage(StorageError),
 }
 
-impl From<littleraft_wal::Error> for RecoverError {
+#[doc(hidden)]
+impl From<Cause> for Error {
+    fn from(cause: Cause) -> Self {
+        Self(Box::new(cause))
+    }
+}
+
+#[doc(hidden)]
+impl From<StorageError> for Error {
+    fn from(error: StorageError) -> Self {
+        Cause::Storage(error).into()
+    }
+}
+
+#[doc(hidden)]
+impl From<littleraft_wal::Error> for Error {
     fn from(error: littleraft_wal::Error) -> Self {
         match error {
-            littleraft_wal::Error::Corrupt(corruption) => Self::Corrupt(corruption.to_string()),
-            littleraft_wal::Error::CorruptSnapshot { .. } => {
-                Self::Storage(StorageError::Corrupt(error.to_string().into()))
+            littleraft_wal::Error::Corrupt(_) | littleraft_wal::Error::CorruptSnapshot { .. } => {
+                Cause::Corrupt(error.to_string()).into()
             }
-            other => Self::Storage(StorageError::fatal(other)),
+            other => StorageError::fatal(other).into(),
         }
     }
 }

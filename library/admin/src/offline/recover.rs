@@ -22,7 +22,7 @@ use littleraft_core::{
 };
 use littleraft_wal::{Disk, Options, RealDisk, SnapshotStore};
 
-use crate::error::RecoverError;
+use super::error::{Cause, Error};
 
 /// The options for [`recover_cluster`], which also confirm that the operator accepts data loss.
 #[derive(Clone, Debug)]
@@ -126,7 +126,7 @@ pub struct Recovered {
 /// # Errors
 ///
 /// Fails if the directory contains no replica, the replica is running, or its log is corrupt.
-pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
+pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, Error> {
     Ok(LockedDirectory::read(RecoveryEnv::real(), dir.as_ref())?.survivor)
 }
 
@@ -135,10 +135,7 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// # Errors
 ///
 /// Returns the error with which [`recover_cluster`] would reject the replica.
-pub fn check_recovery(
-    dir: impl AsRef<Path>,
-    recovery: &Recovery,
-) -> Result<Survivor, RecoverError> {
+pub fn check_recovery(dir: impl AsRef<Path>, recovery: &Recovery) -> Result<Survivor, Error> {
     let directory = LockedDirectory::read(RecoveryEnv::real(), dir.as_ref())?;
     directory.check(recovery)?;
     Ok(directory.survivor)
@@ -171,7 +168,7 @@ pub fn check_recovery(
 /// # replicas[1].propose(3).wait()?;
 /// # for replica in replicas { replica.stop().wait()?; }
 /// // Replicas 1 and 3 are permanently lost. Replica 2 is stopped, and its data is in `dir`.
-/// use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
+/// use littleraft_admin::offline::{Recovery, inspect_cluster, recover_cluster};
 ///
 /// let survivor = inspect_cluster(&dir)?;
 /// println!("its log ends at {}", survivor.last);
@@ -190,15 +187,11 @@ pub fn check_recovery(
 /// Fails without changing anything if the directory contains no replica, or if the replica is
 /// running, has an empty or corrupt log, is not a member, or is already the only voter. It also
 /// fails if the replica could not start afterward, for example because its snapshots are corrupt.
-pub fn recover_cluster(
-    dir: impl AsRef<Path>,
-    recovery: &Recovery,
-) -> Result<Recovered, RecoverError> {
+pub fn recover_cluster(dir: impl AsRef<Path>, recovery: &Recovery) -> Result<Recovered, Error> {
     recover_cluster_in(RecoveryEnv::real(), dir.as_ref(), recovery)
 }
 
 /// The disk, clock and randomness for a recovery or a restore. The simulator supplies its own.
-#[doc(hidden)]
 pub struct RecoveryEnv {
     /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,
@@ -221,12 +214,11 @@ impl RecoveryEnv {
 /// # Errors
 ///
 /// See [`recover_cluster`].
-#[doc(hidden)]
 pub fn recover_cluster_in(
     env: RecoveryEnv,
     dir: &Path,
     recovery: &Recovery,
-) -> Result<Recovered, RecoverError> {
+) -> Result<Recovered, Error> {
     let directory = LockedDirectory::read(env, dir)?;
     let own = directory.check(recovery)?;
     if directory.is_alone() {
@@ -250,12 +242,12 @@ struct LockedDirectory {
 }
 
 impl LockedDirectory {
-    fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
+    fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, Error> {
         let dir = dir.to_path_buf();
         let disk = env.disk.clone();
         let read = littleraft_wal::OfflineWal::read(disk, &dir, Options::default())?;
         let Some(log) = read.filter(|log| log.identity().joined_cluster().is_some()) else {
-            return Err(RecoverError::NoReplica { dir });
+            return Err(Cause::NoReplica { dir }.into());
         };
         let identity = log.identity();
         let restored = log.restored().clone();
@@ -286,28 +278,28 @@ impl LockedDirectory {
 
     /// Checks that the replica can be recovered and can then start. Returns its new membership
     /// entry.
-    fn check(&self, recovery: &Recovery) -> Result<Member, RecoverError> {
+    fn check(&self, recovery: &Recovery) -> Result<Member, Error> {
         let own = self.own_member()?;
         let dir = self.dir.clone();
         let Survivor { cluster, last, .. } = &self.survivor;
         // Only a repeated recovery may find a sole voter.
         if self.is_alone() && self.membership.settings_hash != recovered_hash(*cluster) {
-            return Err(RecoverError::Alone { replica: own.id, dir });
+            return Err(Cause::Alone { replica: own.id, dir }.into());
         }
         if last.index == 0 {
             // The replica has not even received the initial state.
-            return Err(RecoverError::NoReplica { dir });
+            return Err(Cause::NoReplica { dir }.into());
         }
-        StopMarker { disk: self.env.disk.clone(), dir }.check().map_err(RecoverError::Blocked)?;
+        StopMarker { disk: self.env.disk.clone(), dir }.check().map_err(Cause::Blocked)?;
         self.check_machine(recovery)?;
         Ok(own)
     }
 
-    fn own_member(&self) -> Result<Member, RecoverError> {
+    fn own_member(&self) -> Result<Member, Error> {
         let id = self.survivor.replica;
         match self.membership.member(id) {
             Some(member) if member.witness => {
-                Err(RecoverError::Witness { replica: id, dir: self.dir.clone() })
+                Err(Cause::Witness { replica: id, dir: self.dir.clone() }.into())
             }
             Some(member) => Ok(Member {
                 directory_id: Some(self.log.identity().directory_id),
@@ -318,7 +310,7 @@ impl LockedDirectory {
                 replaces: None,
                 ..member.clone()
             }),
-            None => Err(RecoverError::NotAMember { replica: id, dir: self.dir.clone() }),
+            None => Err(Cause::NotAMember { replica: id, dir: self.dir.clone() }.into()),
         }
     }
 
@@ -328,7 +320,7 @@ impl LockedDirectory {
     }
 
     /// Accepts a repeated recovery.
-    fn confirm_earlier_recovery(self) -> Result<Recovered, RecoverError> {
+    fn confirm_earlier_recovery(self) -> Result<Recovered, Error> {
         let survivor = self.survivor;
         // The earlier recovery may have been killed before it synced its append.
         self.log.open()?.checkpoint()?;
@@ -336,7 +328,7 @@ impl LockedDirectory {
     }
 
     /// Checks that the log continues from the state machine or from a snapshot, as startup would.
-    fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
+    fn check_machine(&self, recovery: &Recovery) -> Result<(), Error> {
         let begins_at = self.restored.base.position;
         let is_in_log = |at: LogId| contains(&self.restored, at) || self.survivor.last == at;
         // At startup, the state machine's state is replaced only by a snapshot that is newer than
@@ -352,18 +344,18 @@ impl LockedDirectory {
         let needs_snapshot = !recovery.is_durable && begins_at.index > 0;
         match recovery.machine_at {
             None if needs_snapshot && !is_replaced(LogId::default()) => {
-                Err(RecoverError::NoSnapshot { begins_at })
+                Err(Cause::NoSnapshot { begins_at }.into())
             }
-            _ if applied > last.index => Err(RecoverError::StateMachineAhead { applied, last }),
+            _ if applied > last.index => Err(Cause::StateMachineAhead { applied, last }.into()),
             Some(at) if !is_in_log(at) && !is_replaced(at) => {
-                Err(RecoverError::StateMachineMismatch { machine_at: at, begins_at, last })
+                Err(Cause::StateMachineMismatch { machine_at: at, begins_at, last }.into())
             }
             _ => Ok(()),
         }
     }
 
     /// Makes `own` the only member of a new cluster, with one append to the log.
-    fn recover(self, own: Member, recovery: &Recovery) -> Result<Recovered, RecoverError> {
+    fn recover(self, own: Member, recovery: &Recovery) -> Result<Recovered, Error> {
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.
         let candidate = recovery.cluster_id.unwrap_or(self.env.random).max(1);
@@ -434,7 +426,7 @@ fn is_ahead(log: &Restored, at: LogId) -> bool {
 fn newest_snapshot(
     snapshots: &SnapshotStore,
     log: &Restored,
-) -> Result<Option<SnapshotMeta>, RecoverError> {
+) -> Result<Option<SnapshotMeta>, Error> {
     let newest = snapshots.newest(LogId::default())?;
     if let Some(error) = newest.unreadable {
         return Err(error.into());
@@ -444,7 +436,7 @@ fn newest_snapshot(
     let positions = snapshots.list()?;
     let has_lost_data = positions.iter().any(|&at| at.index > newest_index && is_ahead(log, at));
     match newest.corrupt.into_iter().next() {
-        Some(corruption) if has_lost_data => Err(RecoverError::Corrupt(corruption.to_string())),
+        Some(corruption) if has_lost_data => Err(Cause::Corrupt(corruption.to_string()).into()),
         _ => Ok(found),
     }
 }

@@ -1,0 +1,76 @@
+//! The errors of the subcommands.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::http::RequestError;
+use crate::offline;
+
+/// The reason why a [`Command`](super::Command) has failed. Print it, and exit with a failure.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct CommandError(pub(super) Error);
+
+/// The cause of a [`CommandError`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    /// No endpoint was given.
+    #[error("no endpoint is known; set --endpoints or LITTLE_RAFT_ENDPOINTS")]
+    NoEndpoints,
+    /// No endpoint has returned its status, for these reasons.
+    #[error(
+        "cannot reach a replica ({}); check the admin addresses and the credentials",
+        .0.join(", ")
+    )]
+    Unreachable(Vec<String>),
+    /// These two endpoints belong to different clusters, each of which has a leader.
+    #[error(
+        "{0} and {1} belong to different clusters; nothing was changed; run `status` with each as the only endpoint"
+    )]
+    SeveralClusters(String, String),
+    /// The command needs a group, because the endpoints belong to hosts with groups.
+    #[error("the host runs many groups; select one with --group")]
+    NoGroup,
+    /// `drain` was given several endpoints, or that of a single replica.
+    #[error("`drain` needs exactly one endpoint, that of a host with groups; set --endpoints")]
+    NotOneHost,
+    /// A request has failed.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// The response to a change was lost, for this reason.
+    #[error("the request may or may not take effect; {0}")]
+    Unknown(String),
+    /// The transfer of a backup has ended early.
+    #[error("the download is incomplete ({0}); see the replica's log")]
+    Download(RequestError),
+    /// `status` has found unhealthy replicas.
+    #[error("only {healthy} of {total} replicas are healthy")]
+    Unhealthy {
+        /// The number of healthy members.
+        healthy: usize,
+        /// The number of members.
+        total: usize,
+    },
+    /// `status` has found unhealthy hosts.
+    #[error("only {healthy} of {total} hosts are healthy")]
+    UnhealthyHosts {
+        /// The number of healthy hosts.
+        healthy: usize,
+        /// The number of hosts.
+        total: usize,
+    },
+    /// A backup is unreadable, truncated or corrupt.
+    #[error("cannot use the backup {}: {source}; nothing was changed", path.display())]
+    Backup {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        source: io::Error,
+    },
+    /// A restore or a recovery is not possible.
+    #[error(transparent)]
+    Recover(#[from] offline::Error),
+    /// A file, the state machine or the output has failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}

@@ -1,0 +1,35 @@
+//! Backups, and tools for the data directory of a stopped replica.
+//!
+//! The command-line tool is built on these functions. Call them directly if your service has its
+//! own tool or its own backup format.
+//!
+//! | Task | Start with |
+//! |---|---|
+//! | Save the state of a running replica, and restore it | [`take_backup`], [`Backup`] |
+//! | Create a cluster from a state that the application supplies | [`restore_cluster`] |
+//! | Continue from one survivor after the loss of a quorum | [`recover_cluster`] |
+//! | Find the member that a directory belongs to | [`member_id`] |
+
+mod backup;
+mod error;
+mod inspect;
+mod owner;
+mod recover;
+mod restore;
+
+pub use self::backup::{Backup, take_backup};
+pub use self::error::Error;
+pub use self::inspect::{former_member, member_id, restored_member};
+pub use self::owner::preserve_owner;
+pub use self::recover::{
+    Recovered, Recovery, Survivor, check_recovery, inspect_cluster, recover_cluster,
+};
+pub use self::restore::{Restoration, restore_cluster};
+
+/// Items for the simulator and the library's tests, which may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::error::Cause;
+    pub use super::recover::{RecoveryEnv, recover_cluster_in};
+    pub use super::restore::restore_cluster_in;
+}
