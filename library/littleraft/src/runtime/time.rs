@@ -4,9 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use littleraft_core::{ClusterTime, Instant, Now};
 
-/// The interval between the pings to a responsive member. They also measure round trips, so they
-/// must not stay in phase with a periodic CPU quota.
-pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(963);
+/// The longest interval between the pings to a responsive member.
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns whether there is a deadline and it has passed.
 pub(crate) fn is_due(deadline: Option<Instant>, now: Now) -> bool {

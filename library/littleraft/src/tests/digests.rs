@@ -31,7 +31,10 @@ impl StateMachine for Sum {
     }
 }
 
-fn start(count: usize, interval: impl Into<Option<Duration>> + Copy) -> (Cluster<Sum>, usize, usize) {
+fn start(
+    count: usize,
+    interval: impl Into<Option<Duration>> + Copy,
+) -> (Cluster<Sum>, usize, usize) {
     Cluster::start_with(count, |settings| {
         settings.config.digest_interval = interval.into();
         settings.config.stop_on_divergence = true;

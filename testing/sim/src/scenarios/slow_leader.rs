@@ -38,10 +38,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         Degradation::Distance(_) | Degradation::Jitter(_) => has_priorities,
         _ => false,
     };
-    // With clock drift, one member's pings can repeatedly fall just before the common pause, so
-    // that only its round trips include that pause.
-    let is_uniform = world.settings.drift == 0 || !matches!(degradation, Degradation::Throttled(_));
-    if may_keep_leader || (world.random.chance_permille(400) && is_uniform) {
+    if may_keep_leader || world.random.chance_permille(400) {
         degrade(world, &world.members(), degradation);
         check_no_election(world, PERIOD)?;
         world.reach("equally slow members kept their leader");

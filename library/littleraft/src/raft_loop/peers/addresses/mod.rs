@@ -183,7 +183,7 @@ impl AddressBook {
         if missing.is_empty() {
             self.intervals = Backoff::new(self.interval, PING_INTERVAL);
         }
-        let interval = self.intervals.advance();
+        let interval = with_jitter(self.intervals.advance(), now);
         self.next_round = (!targets.is_empty()).then_some(now + interval);
         let ping = |target: Arc<str>| Ping {
             source: source.clone(),
@@ -271,4 +271,11 @@ impl AddressBook {
     fn non_members(&self) -> impl Iterator<Item = (&MemberId, &Peer)> {
         self.peers.iter().filter(|(_, peer)| peer.recorded().is_none())
     }
+}
+
+/// Shortens an interval by up to a fifth. Pings also measure round trips, so they must not stay in
+/// phase with the pauses of a throttled process. A hash of the time is random enough for that.
+fn with_jitter(interval: Duration, now: Instant) -> Duration {
+    let permille = crc32c::crc32c(&now.as_nanos().to_le_bytes()) % 200;
+    interval - interval * permille / 1_000
 }

@@ -191,3 +191,21 @@ fn learner_finds_a_promoted_learner_that_has_moved() {
     network.run();
     assert_eq!(network.route("c", 2), Some("moved"));
 }
+
+#[test]
+fn pings_do_not_stay_in_phase_with_a_throttled_process() {
+    let mut network = Network::with(&MEMBERS);
+    let mut times = Vec::new();
+    for _ in 0..100 {
+        let now = network.book("a").deadline().expect("round should be scheduled");
+        network.now = now;
+        for (_, ping) in network.book("a").begin_round(now, TIMEOUT) {
+            network.exchange(&ping);
+        }
+        times.push(now.as_nanos() / 1_000_000);
+    }
+    for period in 50..=250 {
+        let while_running = times.iter().filter(|time| *time % period < period / 2).count();
+        assert!((25..=75).contains(&while_running), "{while_running} with a period of {period} ms");
+    }
+}
