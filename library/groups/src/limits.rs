@@ -20,8 +20,8 @@ pub(crate) const TIMING: Timing =
 
 /// The size of a group's cache of committed entries, its write buffer and its first segment.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The size of the entries that may be in flight to one follower, or to the leader. All groups share
-/// the connection, so they wait for these entries too.
+/// The size of the entries that may be in flight to one follower, or to the leader. All groups
+/// share the connection, so they wait for these entries too.
 const IN_FLIGHT_BYTES: usize = 1 << 20;
 
 /// The files that a group with a small state keeps open: its lock, its manifest and its segments.
@@ -46,6 +46,7 @@ pub(crate) fn tuning() -> Tuning {
         // No host fails before the first election, which would therefore wait for the timeout.
         initial_timing: Some(Timing::default()),
         interval_factor: 10,
+        detects_slow_leader: false,
         ..Tuning::default()
     }
 }

@@ -19,8 +19,8 @@ use crate::error::Error;
 use crate::leaders::{Balancer, Leaders};
 use crate::transport::{Endpoint, Report, TICK};
 
-/// The number of ticks between two rounds of balancing, within which the beacons show the effect of
-/// the previous round.
+/// The number of ticks between two rounds of balancing, within which the heartbeats show the effect
+/// of the previous round.
 const BALANCE_TICKS: u64 = 10;
 /// The time in which the other hosts learn that this one is draining, and complete their transfers.
 const DRAIN_MIN: Duration = Duration::from_millis(500);
@@ -130,14 +130,14 @@ impl<M: RawStateMachine> Node<M> {
             drop(self.stop_request.wait().await);
             self.stop_groups().await
         };
-        // The beacons continue during the stop, because the leaders are still being transferred.
+        // The heartbeats continue during the stop, because the leaders are still being transferred.
         let outcome = select(pin!(stop), pin!(self.watch())).await.factor_first().0;
         self.endpoint.flush();
         drop(resources);
         self.stopped.set(outcome);
     }
 
-    /// Sends beacons and balances the leaders, forever.
+    /// Sends heartbeats and balances the leaders, forever.
     async fn watch(&self) -> Result<(), StopReason> {
         let mut balancer = Balancer::default();
         let mut tick = 0;

@@ -2,7 +2,7 @@
 //!
 //! | First byte | Remainder |
 //! |---|---|
-//! | 0 | A [`Beacon`], in CBOR |
+//! | 0 | A [`HostHeartbeat`], in CBOR |
 //! | 1 | Any number of messages, each after its group (`u64`) and its length (`u32`), little-endian |
 
 use std::time::Duration;
@@ -11,12 +11,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError, Instant, Message};
 use minicbor::{Decode, Encode};
 
-const BEACON: u8 = 0;
+const HEARTBEAT: u8 = 0;
 const MESSAGES: u8 = 1;
 
 /// The heartbeat of a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Encode, Decode)]
-pub(super) struct Beacon {
+pub(super) struct HostHeartbeat {
     #[n(0)]
     pub(super) host: u64,
     /// A random number that changes when the host restarts.
@@ -25,7 +25,7 @@ pub(super) struct Beacon {
     /// The sender's clock.
     #[n(2)]
     pub(super) sent: Instant,
-    /// The recipient's clock in its last beacon, plus the time since that arrived. The recipient
+    /// The recipient's clock in its last heartbeat, plus the time since that arrived. The recipient
     /// computes the round trip from it.
     #[n(3)]
     pub(super) echo: Option<Instant>,
@@ -52,14 +52,14 @@ pub(crate) struct Report {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Frame {
-    Beacon(Beacon),
+    HostHeartbeat(HostHeartbeat),
     /// The encoded messages, each with its group.
     Messages(Vec<(u64, Bytes)>),
 }
 
-impl Beacon {
+impl HostHeartbeat {
     pub(super) fn to_frame(self) -> Vec<u8> {
-        let mut frame = vec![BEACON];
+        let mut frame = vec![HEARTBEAT];
         minicbor::encode(self, &mut frame).expect("vector should grow");
         frame
     }
@@ -80,8 +80,8 @@ pub(super) fn append(frame: &mut BytesMut, group: u64, message: &Message) {
 
 pub(super) fn decode(frame: &[u8]) -> Result<Frame, DecodeError> {
     match frame.split_first() {
-        Some((&BEACON, beacon)) => minicbor::decode(beacon)
-            .map(Frame::Beacon)
+        Some((&HEARTBEAT, heartbeat)) => minicbor::decode(heartbeat)
+            .map(Frame::HostHeartbeat)
             .map_err(|error| DecodeError::Invalid(error.to_string())),
         Some((&MESSAGES, messages)) => {
             split(messages).map(Frame::Messages).ok_or(DecodeError::Truncated)
@@ -125,8 +125,9 @@ mod tests {
         let encoded = message().to_bytes();
         let expected = Frame::Messages(vec![(7, encoded.clone()), (u64::MAX, encoded)]);
         assert_eq!(decode(&two_messages()).unwrap(), expected);
-        let beacon = Beacon { host: 2, echo: Some(Instant::ZERO), ..Beacon::default() };
-        assert_eq!(decode(&beacon.to_frame()).unwrap(), Frame::Beacon(beacon));
+        let heartbeat =
+            HostHeartbeat { host: 2, echo: Some(Instant::ZERO), ..HostHeartbeat::default() };
+        assert_eq!(decode(&heartbeat.to_frame()).unwrap(), Frame::HostHeartbeat(heartbeat));
     }
 
     #[test]
@@ -138,7 +139,7 @@ mod tests {
     #[test]
     fn corrupted_frames_never_panic() {
         let mut random = fastrand::Rng::with_seed(1);
-        for frame in [two_messages().to_vec(), Beacon::default().to_frame()] {
+        for frame in [two_messages().to_vec(), HostHeartbeat::default().to_frame()] {
             for _ in 0..20_000 {
                 let mut frame = frame[..random.usize(1..=frame.len())].to_vec();
                 let at = random.usize(..frame.len());

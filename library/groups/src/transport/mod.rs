@@ -1,7 +1,7 @@
 //! The connections that all groups of a host share.
 //!
-//! Each group sends through its [`Link`] into the outbox (`outbox.rs`), whose frames (`frame.rs`) go
-//! to the [`Network`] (`tcp.rs`). The [`Endpoint`] passes incoming messages to their groups, and
+//! Each group sends through its [`Link`] into the outbox (`outbox.rs`), whose frames (`frame.rs`)
+//! go to the [`Network`] (`tcp.rs`). The [`Endpoint`] passes incoming messages to their groups, and
 //! reports failed hosts to all of them (`peers.rs`).
 
 mod frame;
@@ -23,7 +23,7 @@ use littleraft_core::{DecodeError, Instant};
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::frame::Report;
-use self::frame::{Beacon, Frame};
+use self::frame::{Frame, HostHeartbeat};
 use self::outbox::Outbox;
 use self::peers::{Failure, Peers, Reason};
 pub(crate) use self::peers::{PeerStatus, TICK};
@@ -67,8 +67,8 @@ impl Endpoint {
     /// Fails if the frame is malformed, in which case none of it is used.
     pub fn receive(&self, frame: &[u8]) -> Result<(), DecodeError> {
         match frame::decode(frame)? {
-            Frame::Beacon(beacon) => {
-                let failures = self.peers.lock().handle_beacon(self.host.monotonic(), beacon);
+            Frame::HostHeartbeat(heartbeat) => {
+                let failures = self.peers.lock().handle_heartbeat(self.host.monotonic(), heartbeat);
                 self.report(failures);
             }
             Frame::Messages(messages) => {
@@ -116,7 +116,8 @@ impl Endpoint {
         drop(network);
     }
 
-    /// Returns the transport of a group. Until its last clone is dropped, the group cannot have another.
+    /// Returns the transport of a group. Until its last clone is dropped, the group cannot have
+    /// another.
     pub(crate) fn link(self: &Arc<Self>, group: u64) -> Result<Link, Error> {
         let mut inboxes = self.inboxes.write();
         if inboxes.contains_key(&group) {
@@ -156,16 +157,18 @@ impl Endpoint {
         }
     }
 
-    /// Sends beacons with this host's `report`, and reports failed hosts. Call it every [`TICK`].
+    /// Sends heartbeats with this host's `report`, and reports failed hosts. Call it every
+    /// [`TICK`].
     pub(crate) fn tick(&self, report: Report) {
         let now = self.host.monotonic();
-        let own = Beacon { host: self.id, process: self.process, sent: now, echo: None, report };
+        let own =
+            HostHeartbeat { host: self.id, process: self.process, sent: now, echo: None, report };
         let mut peers = self.peers.lock();
         let failures = peers.tick(self.outbox.take_recipients());
-        let beacons = peers.beacons(own);
+        let heartbeats = peers.heartbeats(own);
         drop(peers);
-        for (address, beacon) in beacons {
-            self.send(&address, MessageClass::Urgent, &beacon.to_frame());
+        for (address, heartbeat) in heartbeats {
+            self.send(&address, MessageClass::Urgent, &heartbeat.to_frame());
         }
         self.report(failures);
         self.unknown.lock().retain(|_, pinged_at| now < *pinged_at + PING_LIFETIME);

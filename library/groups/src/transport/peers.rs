@@ -1,9 +1,9 @@
 //! Detects the failure of a host once, on behalf of all groups.
 //!
-//! Each host sends a beacon per tick to the hosts that its groups send to. A host is *down* if its
-//! beacons stop, if it refuses connections, or briefly after it has restarted. The groups then
-//! start the early election of `Inbox::crashed`. A false report is harmless, because the voters
-//! that still have a leader reject a pre-vote (thesis §9.6).
+//! Each host sends a heartbeat per tick to the hosts that its groups send to. A host is *down* if
+//! its heartbeats stop, if it refuses connections, or briefly after it has restarted. The groups
+//! then start the early election of `Inbox::crashed`. A false report is harmless, because the
+//! voters that still have a leader reject a pre-vote (thesis §9.6).
 //!
 //! Time is counted in ticks, so that a pause of this process does not make it suspect the others.
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use littleraft_core::Instant;
 
-use super::frame::{Beacon, Report};
+use super::frame::{HostHeartbeat, Report};
 
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// The silence after which a host is down, apart from [`SILENT_ROUND_TRIPS`] for a slow network.
@@ -25,7 +25,8 @@ const BACKOFF_TICKS_MAX: u32 = 100;
 /// The time after which an address that no group uses is no longer watched. It exceeds the interval
 /// of a group's pings.
 const UNUSED_TICKS: u32 = 150;
-/// The time after which it no longer receives beacons, which its host has stopped expecting by then.
+/// The time after which it no longer receives heartbeats, which its host has stopped expecting by
+/// then.
 const FORGOTTEN_TICKS: u32 = 2 * UNUSED_TICKS;
 
 /// A failure of the host at an address, which is reported to all groups.
@@ -42,7 +43,7 @@ pub(super) enum Reason {
     Rejected(String),
 }
 
-/// Another host, according to its beacons.
+/// Another host, according to its heartbeats.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerStatus {
     pub(crate) id: u64,
@@ -60,8 +61,8 @@ pub(super) struct Peers(BTreeMap<String, Peer>);
 struct Peer {
     /// Zero until a group has addressed a member there.
     id: u64,
-    /// The last beacon, and the time of its arrival.
-    beacon: Option<(Beacon, Instant)>,
+    /// The last heartbeat, and the time of its arrival.
+    heartbeat: Option<(HostHeartbeat, Instant)>,
     round_trip: Duration,
     silent_ticks: u32,
     unused_ticks: u32,
@@ -87,21 +88,26 @@ impl Peers {
         self.0.iter_mut().filter_map(|(address, peer)| peer.tick(address)).collect()
     }
 
-    /// Returns the beacon for each address.
-    pub(super) fn beacons(&self, own: Beacon) -> Vec<(String, Beacon)> {
-        let beacon = |(address, peer): (&String, &Peer)| {
-            let echo = peer.beacon.map(|(beacon, arrival)| beacon.sent + (own.sent - arrival));
-            (address.clone(), Beacon { echo, ..own })
+    /// Returns the heartbeat for each address.
+    pub(super) fn heartbeats(&self, own: HostHeartbeat) -> Vec<(String, HostHeartbeat)> {
+        let heartbeat = |(address, peer): (&String, &Peer)| {
+            let echo =
+                peer.heartbeat.map(|(heartbeat, arrival)| heartbeat.sent + (own.sent - arrival));
+            (address.clone(), HostHeartbeat { echo, ..own })
         };
-        self.0.iter().map(beacon).collect()
+        self.0.iter().map(heartbeat).collect()
     }
 
-    /// Records a beacon, and returns a report if its host has restarted unnoticed.
-    pub(super) fn handle_beacon(&mut self, now: Instant, beacon: Beacon) -> Vec<Failure> {
+    /// Records a heartbeat, and returns a report if its host has restarted unnoticed.
+    pub(super) fn handle_heartbeat(
+        &mut self,
+        now: Instant,
+        heartbeat: HostHeartbeat,
+    ) -> Vec<Failure> {
         let mut failures = Vec::new();
-        for (address, peer) in self.0.iter_mut().filter(|(_, peer)| peer.id == beacon.host) {
-            let previous = peer.beacon.replace((beacon, now));
-            if previous.is_some_and(|(previous, _)| previous.process != beacon.process) {
+        for (address, peer) in self.0.iter_mut().filter(|(_, peer)| peer.id == heartbeat.host) {
+            let previous = peer.heartbeat.replace((heartbeat, now));
+            if previous.is_some_and(|(previous, _)| previous.process != heartbeat.process) {
                 failures.extend(peer.fail(address, "the host has restarted"));
             }
             if peer.is_down {
@@ -110,7 +116,7 @@ impl Peers {
             }
             peer.is_down = false;
             peer.silent_ticks = 0;
-            peer.round_trip = beacon.echo.map_or(peer.round_trip, |echo| now - echo);
+            peer.round_trip = heartbeat.echo.map_or(peer.round_trip, |echo| now - echo);
         }
         failures
     }
@@ -138,9 +144,9 @@ impl Peers {
         let status = |(address, peer): (&String, &Peer)| PeerStatus {
             id: peer.id,
             address: address.clone(),
-            is_up: peer.beacon.is_some() && !peer.is_down,
+            is_up: peer.heartbeat.is_some() && !peer.is_down,
             round_trip: peer.round_trip,
-            report: peer.beacon.map(|(beacon, _)| beacon.report).unwrap_or_default(),
+            report: peer.heartbeat.map(|(heartbeat, _)| heartbeat.report).unwrap_or_default(),
         };
         peers.into_iter().rev().map(status).map(|status| (status.id, status)).collect()
     }
@@ -197,7 +203,7 @@ impl Peer {
 mod tests {
     use super::*;
 
-    const BEACON: Beacon = Beacon {
+    const HEARTBEAT: HostHeartbeat = HostHeartbeat {
         host: 2,
         process: 1,
         sent: Instant::ZERO,
@@ -214,9 +220,9 @@ mod tests {
     fn with_peer(round_trip: Duration) -> Peers {
         let mut peers = Peers::default();
         peers.tick([("second".into(), 2)].into());
-        peers.handle_beacon(
+        peers.handle_heartbeat(
             Instant::ZERO + round_trip,
-            Beacon { echo: Some(Instant::ZERO), ..BEACON },
+            HostHeartbeat { echo: Some(Instant::ZERO), ..HEARTBEAT },
         );
         peers
     }
@@ -240,9 +246,9 @@ mod tests {
     #[test]
     fn restart_is_reported_once() {
         let mut peers = with_peer(Duration::ZERO);
-        let restarted = Beacon { process: 2, ..BEACON };
-        assert!(peers.handle_beacon(Instant::ZERO, restarted)[0].has_crashed);
-        assert_eq!(peers.handle_beacon(Instant::ZERO, restarted), []);
+        let restarted = HostHeartbeat { process: 2, ..HEARTBEAT };
+        assert!(peers.handle_heartbeat(Instant::ZERO, restarted)[0].has_crashed);
+        assert_eq!(peers.handle_heartbeat(Instant::ZERO, restarted), []);
         assert!(reports(&mut peers, 5).is_empty());
     }
 
@@ -260,12 +266,12 @@ mod tests {
         let mut peers = with_peer(Duration::ZERO);
         for tick in 0..=FORGOTTEN_TICKS {
             if tick < UNUSED_TICKS {
-                peers.handle_beacon(Instant::ZERO, BEACON);
+                peers.handle_heartbeat(Instant::ZERO, HEARTBEAT);
             } else {
                 peers.handle_error("second", Reason::Unreachable("connection refused".into()));
             }
             assert_eq!(peers.tick([].into()), []);
         }
-        assert!(peers.beacons(BEACON).is_empty());
+        assert!(peers.heartbeats(HEARTBEAT).is_empty());
     }
 }

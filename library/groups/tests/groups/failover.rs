@@ -34,7 +34,7 @@ async fn silent_host_fails_over() {
 #[tokio::test(start_paused = true)]
 async fn host_that_is_replaced_at_once_fails_over() {
     fails_over_within_a_second(|cluster| {
-        // The new process sends beacons, but cannot campaign.
+        // The new process sends heartbeats, but cannot campaign.
         cluster.slow_down(1, littleraft_testing::Work::Sync, 10 * SECOND);
         cluster.restart(1).unwrap();
     })
