@@ -30,8 +30,8 @@
 //! # }
 //! ```
 //!
-//! Start with the guide "Test a service" in `littleraft::guide::testing`. With the feature `groups`,
-//! `App::groups` runs several groups of `littleraft-groups` on each host.
+//! Start with the guide "Test a service" in `littleraft::guide::testing`. With the feature
+//! `groups`, `App::groups` runs several groups of `littleraft-groups` on each host.
 //!
 //! # Conformance checks
 //!

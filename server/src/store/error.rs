@@ -116,6 +116,16 @@ pub enum StoreError {
         /// The latest format version that is supported.
         known: u32,
     },
+    /// A record has a valid checksum, but cannot be decoded.
+    #[error(
+        "the store {path} is intact but cannot be decoded ({reason}); use the binary that wrote it"
+    )]
+    UnknownFormat {
+        /// The file.
+        path: PathBuf,
+        /// The reason why the record cannot be decoded.
+        reason: String,
+    },
     /// The log contains an unknown command, possibly proposed by a newer version of the server.
     /// Skipping the command would make this replica diverge from the other replicas.
     #[error(

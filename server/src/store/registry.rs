@@ -37,19 +37,24 @@ impl Registry {
         stored
     }
 
-    /// Decodes the output of [`encode`](Self::encode). Returns `None` if the input is invalid.
-    pub fn decode(stored: &[u8]) -> Option<Self> {
-        let (body, checksum) = stored.split_last_chunk::<4>()?;
-        if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
-            return None;
-        }
-        let StoredRegistry { members, leases, auth } = StoredRegistry::decode(body).ok()?;
+    /// Decodes the output of [`encode`](Self::encode). Returns `None` if the checksum does not
+    /// match.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the input is intact but cannot be decoded, which is not corruption.
+    pub fn decode(stored: &[u8]) -> Result<Option<Self>, prost::DecodeError> {
+        let body = match stored.split_last_chunk() {
+            Some((body, checksum)) if crc32c::crc32c(body).to_le_bytes() == *checksum => body,
+            _ => return Ok(None),
+        };
+        let StoredRegistry { members, leases, auth } = StoredRegistry::decode(body)?;
         let members: Attributes = members.into_iter().map(|member| (member.id, member)).collect();
-        Some(Self {
+        Ok(Some(Self {
             members: members.into(),
             auth: auth.unwrap_or_default().into(),
             leases: leases.into_iter().map(|lease| (lease.id, lease)).collect(),
-        })
+        }))
     }
 }
 
@@ -74,11 +79,18 @@ mod tests {
             leases: [(id, Lease { id, ttl, granted: 9, remaining: 30 })].into_iter().collect(),
         };
         let stored = registry.encode();
-        assert_eq!(Registry::decode(&stored), Some(registry));
+        assert_eq!(Registry::decode(&stored), Ok(Some(registry)));
         for bit in 0..stored.len() * 8 {
             let mut corrupt = stored.clone();
             corrupt[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Registry::decode(&corrupt), None, "bit {bit}");
+            assert_eq!(Registry::decode(&corrupt), Ok(None), "bit {bit}");
         }
+    }
+
+    #[test]
+    fn intact_but_undecodable_registry_is_not_corruption() {
+        let truncated_field = [0x0a];
+        let checksum = crc32c::crc32c(&truncated_field).to_le_bytes();
+        assert!(Registry::decode(&[&truncated_field[..], &checksum].concat()).is_err());
     }
 }

@@ -242,6 +242,7 @@ fn read_registry(snapshot: &mut Checksummed<&mut dyn Read>) -> io::Result<Regist
     let mut stored = Vec::new();
     snapshot.take(length as u64).read_to_end(&mut stored)?;
     Registry::decode(&stored)
+        .map_err(io::Error::other)?
         .ok_or_else(|| invalid("checksum mismatch in the members and leases record"))
 }
 

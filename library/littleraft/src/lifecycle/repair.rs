@@ -122,6 +122,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
                     return Ok(());
                 }
                 Ok(false) => {}
+                // The state is from a newer release, so a repair must not move it aside.
+                Err(RepairError::Start(newer @ StartError::Stopped(_))) => return Err(newer),
                 Err(error) => tracing::info!(%id, %error, "cannot repair the log locally"),
             }
         }

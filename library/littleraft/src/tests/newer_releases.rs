@@ -67,6 +67,17 @@ fn start_checks_each_membership_in_the_log() {
 }
 
 #[test]
+fn start_checks_the_base_of_the_log() {
+    let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
+    let base = SnapshotMeta { membership: needing((99, 0)), ..snapshot_at(5, 1) };
+    let hard_state = HardState { current_term: 1, ..HardState::default() };
+    let write = Write { id: 0, hard_state, base: Some(base.into()), entries: [].into() };
+    disk.open_storage(OWN).append(&write).unwrap();
+    let node = Node::start(0, disk, &Settings::default(), Duration::ZERO);
+    assert_stopped_without_repair(&node, OUTDATED);
+}
+
+#[test]
 fn start_checks_a_snapshot_that_is_ahead_of_the_log() {
     let env = WorkerEnv::new();
     env.save_snapshot(

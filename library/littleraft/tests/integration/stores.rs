@@ -154,3 +154,19 @@ fn conformance_check_commits_and_reopens_a_store() {
     let violation = check(Mode::NeverSyncs).unwrap_err();
     assert!(violation.requirement.contains("durable"), "{violation}");
 }
+
+#[test]
+fn state_of_a_newer_release_is_kept_even_if_the_log_is_corrupt() {
+    let hosts = Hosts::new();
+    let [_first, _second, third] = hosts.start_three_stores(|builder| builder);
+    stop([third]);
+    hosts.corrupt_logged_membership(3);
+    let mut store = hosts.open_store(3, Mode::PerCommand);
+    // A CBOR value that is not a struct, with a valid checksum.
+    store.current.library = [&[0xf5][..], &crc32c::crc32c(&[0xf5]).to_le_bytes()].concat();
+    store.write().unwrap();
+
+    let error = hosts.try_start_store(hosts.initial(3, 3), Mode::PerCommand).unwrap_err();
+    assert!(error.to_string().contains("use the binary that wrote it"), "{error}");
+    hosts.assert_data_is_kept(3);
+}

@@ -184,7 +184,11 @@ impl Disk {
         };
         let mut checkpoint = self.decode_checkpoint(&stored)?;
         if let Some(stored) = self.read_meta(REGISTRY)? {
-            let registry = Registry::decode(&stored);
+            let registry =
+                Registry::decode(&stored).map_err(|error| StoreError::UnknownFormat {
+                    path: self.health.path.clone(),
+                    reason: error.to_string(),
+                })?;
             checkpoint.registry =
                 registry.ok_or_else(|| self.wrong_checksum("members and leases"))?;
         }

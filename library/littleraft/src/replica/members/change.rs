@@ -152,13 +152,14 @@ impl MemberChange {
         self.with(Change::SetPriority(id.into(), priority))
     }
 
-    /// Sets the [metadata](crate::membership::Member::metadata) of a member, such as its client address. It is limited
-    /// to 4 KiB. The member may be added by the same change.
+    /// Sets the [metadata](crate::membership::Member::metadata) of a member, such as its client
+    /// address. It is limited to 4 KiB. The member may be added by the same change.
     pub fn set_metadata(self, id: impl Into<ReplicaId>, metadata: impl ToString) -> Self {
         self.with(Change::SetMetadata(id.into(), metadata.to_string()))
     }
 
-    /// Sets the [admin port](crate::membership::Member::admin_port) of a member, as `littleraft-admin` does.
+    /// Sets the [admin port](crate::membership::Member::admin_port) of a member, as
+    /// `littleraft-admin` does.
     pub fn set_admin_port(self, id: impl Into<ReplicaId>, port: u16) -> Self {
         self.with(Change::SetAdminPort(id.into(), port))
     }

@@ -62,9 +62,9 @@ pub enum RepairError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The member file cannot be used.
+    /// The member file or the state cannot be used.
     #[error(transparent)]
-    MemberFile(#[from] StartError),
+    Start(#[from] StartError),
     /// A file cannot be moved aside.
     #[error("{} can't be moved aside: {source}", path.display())]
     NotMoved {
