@@ -116,14 +116,13 @@ pub struct Status {
 /// `DiskFull` or `ApplyPaused`, depending on the error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("applying is paused at index {index} until a retry succeeds: {message}")]
-#[non_exhaustive]
 pub struct ApplyError {
     /// The index that is being applied, committed or restored.
-    pub index: u64,
+    pub(crate) index: u64,
     /// The kind of the error.
     pub kind: io::ErrorKind,
     /// The message of the error.
-    pub message: Arc<str>,
+    pub(crate) message: Arc<str>,
 }
 
 impl ApplyError {

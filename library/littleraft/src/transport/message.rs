@@ -24,8 +24,7 @@ impl Message {
     ///
     /// # Errors
     /// Fails with [`InvalidData`](io::ErrorKind::InvalidData) if the input is not exactly one
-    /// message that this version can read. Drop such a message, but keep the connection, because a
-    /// newer peer may have sent it.
+    /// message that this version can read. Drop such input, which a newer peer may have sent.
     pub fn from_bytes(bytes: Bytes) -> io::Result<Self> {
         match littleraft_core::Message::from_bytes(bytes) {
             Ok(message) => Ok(message.into()),

@@ -87,7 +87,7 @@ fn rejected_replica_reports_peer_and_reason() {
     let Err(ProposeError::Unavailable(Unavailable::Rejected(rejected))) = proposed else {
         panic!("expected a rejection, got {proposed:?}");
     };
-    assert!(rejected.reason.contains("start it with `join`"), "{rejected:?}");
+    assert!(rejected.to_string().contains("start it with `join`"), "{rejected:?}");
     let read = wait(fourth.read(|_| ()));
     assert!(matches!(read, Err(ReadError::Unavailable(Unavailable::Rejected(_)))), "{read:?}");
     assert_eq!(first.status().membership.members.len(), 3);

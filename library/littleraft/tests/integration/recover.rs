@@ -97,7 +97,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     // independently.
     let term = first.status().term;
     let second = start(&hosts, 2);
-    let reason = until_some("a rejection", || second.status().rejected).reason;
+    let reason = until_some("a rejection", || second.status().rejected).to_string();
     let expected = format!(
         "it belongs to cluster {:016x}, this replica to {old_cluster:016x}",
         recovered.cluster

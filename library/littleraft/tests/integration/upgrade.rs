@@ -68,10 +68,11 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     let paused =
         old.status_when(|status| status.apply_error.is_some() && status.state == State::Follower);
     let error = wait(paused).unwrap().apply_error.unwrap();
-    assert_eq!((error.index, error.kind), (index, io::ErrorKind::Unsupported));
+    assert_eq!(error.kind, io::ErrorKind::Unsupported);
+    assert!(error.to_string().contains(&format!("paused at index {index} ")), "{error}");
     let fact = format!("cannot decode the command in entry {index}:");
-    assert!(error.message.contains(&fact), "{error}");
-    assert!(error.message.contains("a binary that can decode it"), "{error}");
+    assert!(error.to_string().contains(&fact), "{error}");
+    assert!(error.to_string().contains("a binary that can decode it"), "{error}");
 
     // Replica 2 now needs the paused replica's vote and acknowledgments.
     stop([two, three]);
@@ -85,7 +86,7 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
         }
     })
     .unwrap();
-    assert!(old.status().applied < error.index);
+    assert!(old.status().applied < index);
 
     assert_eq!(wait(old.stop()), Ok(()));
     let upgraded = start::<New>(&hosts, 1);

@@ -104,10 +104,10 @@ impl Session {
 pub struct RequestId {
     /// The session's id.
     #[n(0)]
-    pub session: u64,
+    pub(crate) session: u64,
     /// The command's sequence number in the session.
     #[n(1)]
-    pub number: u64,
+    pub(crate) number: u64,
     /// The client has received the outcomes of all commands with lower numbers.
     #[n(2)]
     pub(crate) settled: u64,
