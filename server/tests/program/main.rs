@@ -49,6 +49,7 @@ mod range_stream;
 mod recover;
 mod rejoining;
 #[cfg(target_os = "linux")]
+mod releases;
 mod reserve;
 mod restore_signals;
 mod serve;

@@ -9,6 +9,7 @@ mod authority;
 #[cfg(feature = "disk")]
 mod faulty_disk;
 mod files;
+pub mod fixtures;
 mod skipped;
 mod wait;
 mod watchdog;

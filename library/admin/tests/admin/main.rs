@@ -10,6 +10,7 @@ mod limits;
 mod metrics;
 mod probes;
 mod read_replicas;
+mod releases;
 mod restore;
 mod shutdown;
 mod tls;

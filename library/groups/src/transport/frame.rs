@@ -105,6 +105,7 @@ fn split(mut rest: &[u8]) -> Option<Vec<(u64, Bytes)>> {
 mod tests {
     use littleraft_core::MemberId;
     use littleraft_core::message::Body;
+    use littleraft_test_support::fixtures::{from_hex, release_texts, to_hex};
 
     use super::*;
 
@@ -128,6 +129,26 @@ mod tests {
         let heartbeat =
             HostHeartbeat { host: 2, echo: Some(Instant::ZERO), ..HostHeartbeat::default() };
         assert_eq!(decode(&heartbeat.to_frame()).unwrap(), Frame::HostHeartbeat(heartbeat));
+    }
+
+    #[test]
+    fn frames_of_each_release_are_readable() {
+        let report = Report {
+            leaders: 5,
+            is_draining: true,
+            min_latency: Duration::from_millis(6),
+            max_latency: Duration::from_millis(7),
+            admin_port: Some(8),
+        };
+        let [sent, echo] = [3, 4].map(Instant::from_nanos);
+        let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };
+        let expected = [Frame::HostHeartbeat(heartbeat), decode(&two_messages()).unwrap()];
+        let create = || format!("{}\n{}\n", to_hex(&heartbeat.to_frame()), to_hex(&two_messages()));
+        for fixture in release_texts("frames", create) {
+            let frames: Vec<_> =
+                fixture.lines().map(|line| decode(&from_hex(line)).unwrap()).collect();
+            assert_eq!(frames, expected);
+        }
     }
 
     #[test]

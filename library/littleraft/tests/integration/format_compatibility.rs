@@ -1,16 +1,14 @@
 //! Tests for format compatibility. The current version must be able to read the data directories
 //! and every kind of message that earlier versions wrote.
 //!
-//! After the first release, the fixtures must never be regenerated. A change that fails
-//! these tests would lose the data of existing clusters, or prevent replicas of different versions
-//! from communicating. Append new kinds of messages to `fixtures/messages.txt`. Until then,
-//! `UPDATE_FIXTURES=1` writes both fixtures again.
+//! A change that fails these tests would lose the data of existing clusters, or prevent replicas of
+//! different versions from communicating. `testing/fixtures/README.md` describes the fixtures.
 
 use std::collections::HashSet;
+use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
-use std::{env, fs, str};
 
 use littleraft::config::Timing;
 use littleraft::membership::{MemberChange, ReplicaId, Role};
@@ -21,6 +19,9 @@ use littleraft::{Builder, Context};
 use littleraft_core::message::Body;
 use littleraft_core::{Codec, Message};
 use littleraft_test_support::Watchdog;
+use littleraft_test_support::fixtures::{
+    from_hex, pack_files, release_texts, to_hex, unpack_files,
+};
 use tempfile::TempDir;
 
 use crate::common::{request_id, response, stop, test_builder, test_config, until, wait};
@@ -57,10 +58,6 @@ impl RawStateMachine for Journal {
     }
 }
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory.txt");
-
-const MESSAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/messages.txt");
-
 fn builder(dir: &Path) -> Builder<Journal> {
     test_builder(1)
         .members([(1, "one:7001")])
@@ -71,7 +68,7 @@ fn builder(dir: &Path) -> Builder<Journal> {
 
 /// Writes several segments, two snapshots and two terms, with commands, sessions, digests and
 /// membership changes. The file `session` has the id of the session.
-fn write_directory_fixture() {
+fn directory_fixture() -> String {
     let parent = TempDir::new().unwrap();
     let dir = parent.path().join("data");
     let start = || {
@@ -105,18 +102,21 @@ fn write_directory_fixture() {
     until("a digest", || replica.status().last_matching_digest > Some(60));
     stop([replica]);
     fs::write(dir.join("session"), session.id().to_string()).unwrap();
-    fs::write(DIRECTORY, describe_files(&dir, Path::new(""))).unwrap();
+    pack_files(&dir)
 }
 
 #[test]
 fn data_directory_fixture_is_readable() {
     let _watchdog = Watchdog::start();
-    if env::var_os("UPDATE_FIXTURES").is_some() {
-        write_directory_fixture();
+    for fixture in release_texts("directory", directory_fixture) {
+        check_directory(&fixture);
     }
+}
+
+fn check_directory(fixture: &str) {
     let parent = TempDir::new().unwrap();
     let dir = parent.path().join("data");
-    write_files(&fs::read_to_string(DIRECTORY).unwrap(), &dir);
+    unpack_files(fixture, &dir);
     let session = fs::read_to_string(dir.join("session")).unwrap();
     let replica = builder(&dir).start(Journal::default).expect("replica should start");
 
@@ -151,25 +151,23 @@ fn data_directory_fixture_is_readable() {
     assert_eq!(wait(replica.propose("command 61".into())), Ok(61));
 }
 
-fn write_message_fixture() {
+fn message_fixture() -> String {
     let describe = |message: Message| {
         let body = format!("{:?}", message.body);
         let name: String = body.chars().take_while(|char| char.is_alphabetic()).collect();
-        let bytes: String = message.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        let bytes = to_hex(&message.to_bytes());
         format!("{name}\n{}\n{bytes}\n", values_of(&message))
     };
     let messages: Vec<_> = crate::message_examples::messages().map(describe).collect();
-    fs::write(MESSAGES, messages.join("\n")).unwrap();
+    messages.join("\n")
 }
 
 /// Each message has three lines: its name, its values, and its bytes.
 #[test]
 fn message_fixtures_round_trip() {
-    if env::var_os("UPDATE_FIXTURES").is_some() {
-        write_message_fixture();
-    }
+    let releases = release_texts("messages", message_fixture);
     let mut kinds = HashSet::new();
-    for fixture in fs::read_to_string(MESSAGES).unwrap().split("\n\n") {
+    for fixture in releases.iter().flat_map(|text| text.split("\n\n")) {
         let [name, values, bytes] = fixture.lines().collect::<Vec<_>>()[..] else {
             panic!("expected three lines: {fixture}");
         };
@@ -180,18 +178,14 @@ fn message_fixtures_round_trip() {
         assert_eq!(message.to_bytes(), bytes, "{name}: {message:?}");
         kinds.insert(message.body.to_bytes()[1]);
     }
-    // Every other message kind must be either unknown or listed in `NEWER_KINDS`. This ensures that
-    // the fixture has an example of every kind that existed when it was written.
-    for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind) && !NEWER_KINDS.contains(kind)) {
+    // Every other message kind must be unknown, so that the fixtures have an example of each.
+    for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind)) {
         // A variant without fields.
         let error = Body::from_bytes(vec![0x82, 0x18, kind, 0x80].into()).err();
         let is_unknown = error.is_some_and(|error| error.to_string().contains("unknown enum"));
         assert!(is_unknown, "no fixture for message kind {kind}");
     }
 }
-
-/// The message kinds that were added after the fixtures were written.
-const NEWER_KINDS: [u8; 0] = [];
 
 /// Returns the values in a message, in order. Field names are omitted, because they may change.
 fn values_of(message: &Message) -> String {
@@ -203,57 +197,4 @@ fn values_of(message: &Message) -> String {
         word.starts_with(|char: char| char.is_ascii_digit()) || ["true", "false"].contains(word)
     };
     words.filter(is_value).collect::<Vec<_>>().join(" ")
-}
-
-/// Writes the files that `text` describes. Each description starts with a line that contains the
-/// file name. The following lines contain the file's contents as hex digits, except that a run of
-/// zeros is represented by its length.
-fn write_files(text: &str, dir: &Path) {
-    for file in text.split("file ").skip(1) {
-        let (name, lines) = file.split_once('\n').expect("name should be on its own line");
-        let mut bytes = Vec::new();
-        for line in lines.lines() {
-            match line.strip_prefix("zeros ") {
-                Some(count) => bytes.resize(
-                    bytes.len() + count.parse::<usize>().expect("count should be a number"),
-                    0,
-                ),
-                None => bytes.extend(from_hex(line)),
-            }
-        }
-        let path = dir.join(name);
-        fs::create_dir_all(path.parent().expect("path should have a parent"))
-            .expect("temp dir should be writable");
-        fs::write(path, bytes).expect("temp dir should be writable");
-    }
-}
-
-/// Describes the files in a subdirectory of `dir` for [`write_files`].
-fn describe_files(dir: &Path, subdirectory: &Path) -> String {
-    let entries = fs::read_dir(dir.join(subdirectory)).unwrap();
-    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
-    names.sort();
-    let mut text = String::new();
-    for name in names.iter().map(|name| subdirectory.join(name)) {
-        if dir.join(&name).is_dir() {
-            text += &describe_files(dir, &name);
-            continue;
-        }
-        text += &format!("file {}\n", name.display());
-        for line in fs::read(dir.join(&name)).unwrap().chunks(56) {
-            if line.iter().all(|byte| *byte == 0) {
-                text += &format!("zeros {}", line.len());
-            } else {
-                text.extend(line.iter().map(|byte| format!("{byte:02x}")));
-            }
-            text.push('\n');
-        }
-    }
-    text
-}
-
-fn from_hex(digits: &str) -> Vec<u8> {
-    let pairs = digits.as_bytes().chunks(2);
-    let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-    bytes.collect::<Option<_>>().expect("fixture should be valid hex")
 }

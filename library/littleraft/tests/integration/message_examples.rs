@@ -1,4 +1,4 @@
-//! The messages in `fixtures/messages.txt`. They contain every variant of every enum, and
+//! The messages of the fixture `messages`. They contain every variant of every enum, and
 //! adjacent fields have different values, so that a changed order is detected.
 
 use std::time::Duration;

@@ -19,11 +19,11 @@ use crate::fixture::{Hosts, Outcome, TIMEOUT, admin, wait};
 const BROKEN: u64 = 666;
 
 /// A host and the address of its endpoint. Dropping it waits until the host has stopped.
-struct Host {
+pub struct Host {
     id: u64,
     address: String,
     groups: Groups<Counter>,
-    endpoint: String,
+    pub endpoint: String,
 }
 
 impl Host {
@@ -76,7 +76,7 @@ impl Drop for Host {
 }
 
 /// Starts `COUNT` hosts, each of which is a member of all `groups`.
-fn start_hosts<const COUNT: usize>(hosts: &Hosts, groups: Range<u64>) -> [Host; COUNT] {
+pub fn start_hosts<const COUNT: usize>(hosts: &Hosts, groups: Range<u64>) -> [Host; COUNT] {
     let started = std::array::from_fn(|index| Host::start(hosts, index as u64 + 1));
     create(&started, groups);
     started

@@ -1,0 +1,221 @@
+//! The data and the endpoints of earlier releases, which `testing/fixtures/README.md` describes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use littleraft::{Context, StateMachine};
+use littleraft_groups::{Error, Groups, Options};
+use littleraft_test_support::fixtures::{pack_files, release_texts, unpack_files};
+use littleraft_test_support::free_address;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::fixture::http::Client;
+use crate::fixture::machines::{App, Counter, Store};
+use crate::fixture::{Hosts, Node, admin, serve, wait};
+use crate::groups::start_hosts;
+use crate::restore::restore;
+
+/// Stores its commands. Like the fixtures, these types must never change.
+#[derive(Default, Serialize, Deserialize)]
+struct History(Vec<Command>);
+
+/// Has each kind of value in serde's data model.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Command {
+    Unit,
+    Newtype(Option<String>),
+    Tuple(bool, i64, u128, f64, char),
+    Struct { bytes: Vec<u8>, map: BTreeMap<u64, ()>, time: SystemTime },
+}
+
+impl StateMachine for History {
+    type Command = Command;
+    type Response = ();
+
+    fn apply(&mut self, command: Command, _: &Context) {
+        self.0.push(command);
+    }
+}
+
+fn commands() -> [Command; 5] {
+    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(1_500);
+    [
+        Command::Unit,
+        Command::Newtype(None),
+        Command::Newtype(Some("text".into())),
+        Command::Tuple(true, -1, u128::MAX, 0.5, 'é'),
+        Command::Struct { bytes: vec![0, 255], map: [(7, ())].into(), time },
+    ]
+}
+
+/// Returns hosts with the same settings in every run.
+fn hosts() -> Hosts {
+    let mut hosts = Hosts::new();
+    hosts.config.token = "release".into();
+    hosts
+}
+
+fn unpacked(fixture: &str) -> Hosts {
+    let hosts = hosts();
+    unpack_files(fixture, &hosts.path(""));
+    hosts
+}
+
+fn start_history(hosts: &Hosts) -> Node<History> {
+    let (builder, endpoint) = serve(hosts.initial(1, 1), admin());
+    Node { replica: builder.start(History::default).unwrap(), endpoint }
+}
+
+/// The commands are once in the snapshot and once in the log. The backup is in `file`.
+fn service_fixture() -> String {
+    let hosts = hosts();
+    let node = start_history(&hosts);
+    let propose_all = || commands().map(|command| wait(node.propose(command)));
+    propose_all();
+    wait(node.take_snapshot());
+    propose_all();
+    hosts.run_at(&node, "backup file").text();
+    drop(node);
+    pack_files(&hosts.path(""))
+}
+
+#[test]
+fn commands_snapshots_and_backups_are_readable() {
+    let history = |hosts| wait(start_history(hosts).read(|history| history.0.clone()));
+    let expected = [commands(), commands()].concat();
+    let releases: Vec<_> =
+        release_texts("service", service_fixture).iter().map(|text| unpacked(text)).collect();
+    for hosts in &releases {
+        assert_eq!(history(hosts), expected);
+        hosts.wipe(1);
+        hosts.run(&restore(1, 1)).text();
+        assert_eq!(history(hosts), expected);
+    }
+}
+
+fn durable_fixture() -> String {
+    let hosts = hosts();
+    Node::<Store>::start(hosts.initial(1, 1)).add(42);
+    pack_files(&hosts.path(""))
+}
+
+#[test]
+fn library_state_of_a_durable_state_machine_is_readable() {
+    for fixture in release_texts("durable", durable_fixture) {
+        let hosts = unpacked(&fixture);
+        let node = Node::<Store>::start(hosts.initial(1, 1));
+        node.add(1);
+        assert_eq!((node.total(), node.status().repair), (43, None));
+    }
+}
+
+fn start_groups(hosts: &Hosts) -> (Groups<Counter>, [(u64, String); 1]) {
+    let address = free_address().to_string();
+    let config = hosts.config.clone();
+    let options = Options::new(1, &address, hosts.path("1"));
+    let groups = Groups::start(options, move |_, builder| {
+        builder.config(config.clone()).start(Counter::default)
+    });
+    (groups.unwrap(), [(1, address)])
+}
+
+/// Group 7 exists, and group 3 was removed.
+fn groups_fixture() -> String {
+    let hosts = hosts();
+    let (groups, members) = start_groups(&hosts);
+    wait(groups.create(7, members.clone()).unwrap().propose(42));
+    wait(groups.create(3, members).unwrap().stop());
+    groups.remove(3).unwrap();
+    wait(groups.stop());
+    pack_files(&hosts.path(""))
+}
+
+#[test]
+fn directory_of_a_host_with_groups_is_readable() {
+    for fixture in release_texts("groups", groups_fixture) {
+        let hosts = unpacked(&fixture);
+        let (groups, members) = start_groups(&hosts);
+        assert_eq!(groups.list().unwrap(), [7]);
+        assert_eq!(wait(groups.open(7).unwrap().read(Counter::total)), 42);
+        assert!(matches!(groups.create(3, members), Err(Error::Removed(3))));
+        wait(groups.stop());
+    }
+}
+
+/// Returns a line for each metric and for each field of a response, with a single replica and with
+/// groups.
+fn describe_endpoints() -> BTreeSet<String> {
+    let single = Hosts::new();
+    let [node] = single.cluster::<Counter, 1>();
+    let with_groups = Hosts::new();
+    let [host] = start_hosts(&with_groups, 0..1);
+    let mut lines = BTreeSet::new();
+    for (kind, endpoint) in [("replica", &node.endpoint), ("host", &host.endpoint)] {
+        let client = Client::anonymous(endpoint).with_token();
+        let metrics = client.get("/metrics").text();
+        let series = metrics.lines().filter_map(describe_metric);
+        lines.extend(series.map(|series| format!("{kind} /metrics {series}")));
+        let status = serde_json::from_str(&client.get("/status").text()).unwrap();
+        describe_json(&format!("{kind} /status "), &status, &mut lines);
+    }
+    lines
+}
+
+/// Returns the type of a metric, or the name and the labels of a series. Buckets may change.
+fn describe_metric(line: &str) -> Option<&str> {
+    match line.strip_prefix("# ") {
+        Some(comment) => comment.strip_prefix("TYPE "),
+        None => Some(line.rsplit_once(' ')?.0).filter(|series| !series.contains("le=")),
+    }
+}
+
+fn describe_json(path: &str, value: &Value, lines: &mut BTreeSet<String>) {
+    lines.insert(path.trim_end().into());
+    match value {
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                describe_json(&format!("{path}.{name}"), field, lines);
+            }
+        }
+        Value::Array(items) => {
+            items.iter().for_each(|item| describe_json(&format!("{path}[]"), item, lines));
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn metrics_and_response_fields_still_exist() {
+    let current = describe_endpoints();
+    let to_text = || current.iter().map(|line| format!("{line}\n")).collect();
+    for fixture in release_texts("endpoint", to_text) {
+        let missing: Vec<_> = fixture.lines().filter(|line| !current.contains(*line)).collect();
+        assert!(missing.is_empty(), "{missing:#?}");
+    }
+}
+
+#[test]
+fn request_bodies_of_the_first_release_are_accepted() {
+    let hosts = Hosts::new();
+    let [node] = hosts.cluster::<Counter, 1>();
+    let client = Client::anonymous(&node.endpoint).with_token();
+    let timing = r#"{"heartbeat":{"secs":1,"nanos":0},"election":{"secs":10,"nanos":0}}"#;
+    // A change that is understood but rejected has the status code 409.
+    for (path, body, code) in [
+        ("/members", r#"{"add_learner":{"id":2,"address":"two"}}"#, 200),
+        ("/members", r#"{"update":{"id":2,"address":"second"}}"#, 200),
+        ("/members", r#"{"set_priority":{"id":1,"priority":5}}"#, 200),
+        ("/members", r#"{"remove":{"id":2}}"#, 200),
+        ("/members", r#"{"add":{"id":3,"address":"three"}}"#, 200),
+        ("/members", r#"{"replace":{"old":3,"id":4,"address":"four"}}"#, 200),
+        ("/members", r#"{"promote":{"id":9}}"#, 409),
+        ("/members", r#"{"demote":{"id":9}}"#, 409),
+        ("/leader", "9", 409),
+        ("/timing", timing, 200),
+    ] {
+        let response = client.request("POST", path, body).unwrap();
+        let (actual, text) = (response.code, response.text());
+        assert_eq!(actual, code, "{body}: {text}");
+    }
+}
