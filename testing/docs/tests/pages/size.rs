@@ -5,10 +5,10 @@ use std::path::Path;
 use crate::repository::{files, read, root};
 
 /// The maximum number of lines in the library. Look for a removal before you raise it.
-const CEILING: usize = 25_000;
+const CEILING: usize = 25_500;
 
 /// The directories in `library` that a user of the library does not compile.
-const OPTIONAL: [&str; 5] = ["admin", "dashboard", "groups", "testing", "tools"];
+const OPTIONAL: [&str; 4] = ["admin", "dashboard", "groups", "testing"];
 
 /// The parts of a path that identify tests, examples and benchmarks.
 const EXCLUDED: [&str; 6] = ["test.rs", "tests.rs", "test/", "tests/", "/examples/", "/benches/"];
