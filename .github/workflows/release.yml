@@ -24,6 +24,7 @@ jobs:
       - name: Check that the tag matches the version
         working-directory: server
         run: test "v$(cargo pkgid | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
+      - run: .ci/publish --check
       - run: sudo apt-get update && sudo apt-get install -y musl-tools ca-certificates
       - run: rustup target add ${{ matrix.target }}
       - run: cargo build --profile dist --locked --target ${{ matrix.target }}

@@ -1,7 +1,7 @@
 """An mdBook preprocessor for links that point outside `docs/`.
 
 Such links work when browsing the repository, but their targets are not part of the book. They are
-redirected to `git-repository-url` from `book.toml`, or shown as a path if that is not set.
+redirected to the `repository` in `Cargo.toml`, or shown as a path if that is empty.
 
 Links to a local playground are redirected to the copy that is published with the book.
 """
@@ -10,6 +10,8 @@ import json
 import posixpath
 import re
 import sys
+import tomllib
+from pathlib import Path
 
 RELATIVE_LINK = re.compile(r"\[([^\[\]]*)\]\((\.\./[^)#]*)(#[^)]*)?\)")
 LOCAL_PLAYGROUND = "http://localhost:8740/"
@@ -41,9 +43,9 @@ def chapters(items):
 # mdBook first runs the preprocessor with `supports RENDERER`. Exit status 0 means that the renderer
 # is supported.
 if sys.argv[1:2] != ["supports"]:
-    context, book = json.load(sys.stdin)
-    html = context["config"].get("output", {}).get("html", {})
+    _, book = json.load(sys.stdin)
+    manifest = tomllib.loads((Path(__file__).parents[2] / "Cargo.toml").read_text())
     for chapter in chapters(book["items"]):
         if chapter["path"]:
-            rewrite(chapter, html.get("git-repository-url"))
+            rewrite(chapter, manifest["workspace"]["package"]["repository"])
     json.dump(book, sys.stdout)

@@ -30,6 +30,8 @@
 //! To read the source, start with `endpoint/mod.rs` and `cli/mod.rs`.
 
 #![warn(missing_debug_implementations)]
+// Labels the items that need a feature.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod announce;
 #[cfg(feature = "cli")]

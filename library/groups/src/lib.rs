@@ -55,6 +55,8 @@
 //! | `error` | The errors. |
 
 #![warn(missing_debug_implementations)]
+// Labels the items that need a feature.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod directory;
 mod error;

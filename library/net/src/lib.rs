@@ -32,6 +32,8 @@
 //! and `platform.rs` contains the platform-specific code.
 
 #![warn(missing_debug_implementations)]
+// Labels the items that need a feature.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
 mod acceptor;

@@ -46,6 +46,8 @@
 //! To read the source, start with `test_cluster/run.rs`.
 
 #![warn(missing_debug_implementations)]
+// Labels the items that need a feature.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod conformance;
 #[doc(hidden)]

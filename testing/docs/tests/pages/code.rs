@@ -8,7 +8,7 @@ const EXECUTED: (&str, &str) = ("library/littleraft/guide/service.md", "rust");
 #[test]
 fn readmes_contain_the_counter_example() {
     let counter = read("examples/counter.rs");
-    for readme in ["README.md", "README.zh-CN.md"] {
+    for readme in ["README.md", "README.zh-CN.md", "library/littleraft/README.md"] {
         let shown = read(readme);
         assert!(
             shown.contains(&format!("```rust\n{counter}```")),
@@ -30,8 +30,9 @@ fn code_blocks<'a>(document: &'a str, language: &'a str) -> impl Iterator<Item =
 
 /// Returns the library's doc comments without the hidden lines of their doctests.
 fn doc_comments() -> String {
-    let crates = ["library/littleraft/src", "library/admin/src"];
-    let code = sources(&crates, "rs");
+    let crates = ["littleraft", "admin", "dashboard", "groups", "testing"];
+    let crates = crates.map(|name| format!("library/{name}/src"));
+    let code = sources(&crates.each_ref().map(String::as_str), "rs");
     let lines = code.lines().map(str::trim);
     let comments = lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
     let visible = comments.filter(|line| !line.trim_start().starts_with("# "));
