@@ -39,7 +39,11 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         run_for(world, 10 * MILLI)?;
     }
     let after = world.clients.counts;
+    // The new leader receives all commands at once, which may exceed a low limit.
+    let has_low_limit = world.environment.has_low_uncommitted_limit();
+    let over_limit = if has_low_limit { after.busy - before.busy } else { 0 };
     let lost = 2 * COMMANDS
+        - over_limit
         - (after.applied - before.applied)
         - (after.unknown_after_snapshot - before.unknown_after_snapshot);
     if lost > 0 {
