@@ -15,7 +15,7 @@ use littleraft_admin::offline::{Restoration, restore_cluster};
 struct Counter {
     total: u64,
     /// The arguments of the last commit.
-    stored: (LogId, LibraryState),
+    stored: Option<(LogId, LibraryState)>,
     dir: PathBuf,
     applied_since_start: u64,
 }
@@ -30,7 +30,8 @@ impl Counter {
             Ok(file) => {
                 let corrupt =
                     || io::Error::new(io::ErrorKind::InvalidData, "the counter is corrupt");
-                (counter.total, counter.stored) = parse(&file).ok_or_else(corrupt)?;
+                let (total, stored) = parse(&file).ok_or_else(corrupt)?;
+                (counter.total, counter.stored) = (total, Some(stored));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -102,11 +103,11 @@ impl DurableStateMachine for Counter {
         file.sync_all()?;
         fs::rename(temporary, self.dir.join("counter"))?;
         sync_dir(&self.dir)?;
-        self.stored = (position, library.clone());
+        self.stored = Some((position, library.clone()));
         Ok(())
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         self.stored.clone()
     }
 

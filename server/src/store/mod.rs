@@ -352,9 +352,10 @@ impl DurableStateMachine for Store {
         Ok(())
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         let state = self.shared().read();
-        (state.durable.position, state.durable.library.clone())
+        let Checkpoint { position, library, .. } = &state.durable;
+        (position.index > 0).then(|| (*position, library.clone()))
     }
 
     fn is_empty(&self) -> io::Result<bool> {

@@ -115,7 +115,7 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     servers[2].stop();
     let mut store =
         Store::open(&data(&servers[2]).join("state/store.redb")).expect("store should open");
-    let (position, library) = store.last_persisted();
+    let (position, library) = store.last_persisted().unwrap_or_default();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
         value: "only here".into(),

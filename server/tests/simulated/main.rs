@@ -253,7 +253,7 @@ impl DurableStateMachine for Simulated {
         self.watchers.listen(self.commits, &model, is_restored)
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         self.store.last_persisted()
     }
 

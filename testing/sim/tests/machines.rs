@@ -233,8 +233,8 @@ impl DurableStateMachine for Stored {
         Ok(())
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
-        self.stored.clone()
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
+        Some(self.stored.clone())
     }
 
     fn is_empty(&self) -> io::Result<bool> {

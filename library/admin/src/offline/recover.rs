@@ -53,7 +53,7 @@ impl Recovery {
     /// replica could not start with it, or if it has stored commands that the log does not contain,
     /// because it would then skip the new cluster's commands with the same indices.
     pub fn machine(mut self, machine: &impl DurableStateMachine) -> Self {
-        self.machine_at = Some(machine.last_persisted().0);
+        self.machine_at = Some(machine.last_persisted().unwrap_or_default().0);
         self.applied_index = machine.applied_index().unwrap_or(0);
         self.is_durable = true;
         self

@@ -164,11 +164,11 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()>;
 
     /// Returns the arguments of the last [`commit`](Self::commit) that would survive a power
-    /// failure, or default values if there is no such commit.
+    /// failure, or `None` if there is no such commit.
     ///
     /// If the previous process was killed, its writes may exist only in the page cache. The state
     /// machine should therefore sync its files and their directory when it opens them.
-    fn last_persisted(&self) -> (LogId, LibraryState);
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)>;
 
     /// Returns whether the store is in its initial state, without any of the application's data.
     ///
@@ -249,7 +249,8 @@ pub trait Kind<M: RawStateMachine>: Sealed<M> {
         Ok(())
     }
 
-    /// Calls [`DurableStateMachine::last_persisted`], or returns `None` if the state is in memory.
+    /// Calls [`DurableStateMachine::last_persisted`], or returns `None` if the state is in memory. A
+    /// new store is at the zero position.
     #[doc(hidden)]
     fn last_persisted(_: &M) -> Option<(LogId, LibraryState)> {
         None
@@ -304,7 +305,7 @@ impl<M: DurableStateMachine> Kind<M> for Durable {
     }
 
     fn last_persisted(machine: &M) -> Option<(LogId, LibraryState)> {
-        Some(machine.last_persisted())
+        Some(machine.last_persisted().unwrap_or_default())
     }
 
     fn is_empty(machine: &M) -> io::Result<bool> {

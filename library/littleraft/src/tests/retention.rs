@@ -184,6 +184,7 @@ fn store_with_slow_commands_is_synced_within_seconds() {
     for _ in 0..140 {
         cluster.propose(node, "x").unwrap();
     }
-    let durable = cluster.nodes[node].inspect(|store| store.last_persisted().0.index);
+    let durable =
+        cluster.nodes[node].inspect(|store| store.last_persisted().unwrap_or_default().0.index);
     assert!((80..130).contains(&durable), "{durable}");
 }

@@ -100,9 +100,9 @@ impl DurableStateMachine for Counter {
         Ok(self.count == 0)
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         let record = self.disk.load();
-        (record.position, record.library)
+        Some((record.position, record.library))
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

@@ -143,8 +143,8 @@ impl DurableStateMachine for Store {
         }
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
-        (self.stored.position, LibraryState(self.stored.library.clone().into()))
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
+        Some((self.stored.position, LibraryState(self.stored.library.clone().into())))
     }
 
     fn is_empty(&self) -> io::Result<bool> {

@@ -192,8 +192,8 @@ impl raw::DurableStateMachine for Store {
         Ok(true)
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
-        Default::default()
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
+        None
     }
 }
 

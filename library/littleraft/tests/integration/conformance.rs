@@ -189,9 +189,9 @@ impl DurableStateMachine for Store {
         self.save()
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         let (index, term, library) = self.record.committed.clone();
-        (LogId::new(index, term), LibraryState(library.into()))
+        Some((LogId::new(index, term), LibraryState(library.into())))
     }
 
     fn is_empty(&self) -> io::Result<bool> {

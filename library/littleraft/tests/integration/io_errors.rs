@@ -89,7 +89,7 @@ impl DurableStateMachine for Faulty {
         self.counter.is_empty()
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         self.counter.last_persisted()
     }
 }

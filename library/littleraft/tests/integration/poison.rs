@@ -95,7 +95,7 @@ impl DurableStateMachine for Fragile {
         self.0.is_empty()
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         self.0.last_persisted()
     }
 }

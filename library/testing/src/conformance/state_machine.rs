@@ -163,7 +163,7 @@ where
         step.apply(&mut other, COMMANDS)?;
 
         machine.sync().map_err(|error| step.violation(DURABLE, error))?;
-        let committed = step.committed();
+        let committed = Some(step.committed());
         step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;
         machine = reopen(machine, DURABLE)?;
         step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;

@@ -79,8 +79,8 @@ impl DurableStateMachine for Store {
         Ok(())
     }
 
-    fn last_persisted(&self) -> (LogId, LibraryState) {
-        self.committed.clone()
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
+        Some(self.committed.clone())
     }
 
     fn is_empty(&self) -> io::Result<bool> {

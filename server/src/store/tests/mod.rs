@@ -42,7 +42,7 @@ struct TestStore {
 
 impl TestStore {
     fn new(store: Store) -> Self {
-        let index = store.last_persisted().0.index;
+        let index = store.last_persisted().unwrap_or_default().0.index;
         Self { inner: store, index, time: 0 }
     }
 
@@ -313,7 +313,7 @@ fn log_replay_restores_state_after_any_crash() {
                 // Without its thread, the store drops unflushed data, which simulates a crash.
             }
             let mut store = TestStore::new(corruption::open(&file).unwrap());
-            let (position, library) = store.inner.last_persisted();
+            let (position, library) = store.inner.last_persisted().unwrap_or_default();
             if position.index > 0 {
                 assert_eq!(library.0, Bytes::from(format!("members at {}", position.index)));
             }

@@ -124,5 +124,5 @@ fn crash_during_restore_keeps_the_old_state() {
     drop(store);
     let store = open();
     assert_eq!(store.reader().hash().unwrap(), source.reader().hash().unwrap());
-    assert_eq!(store.inner.last_persisted().0, LogId::new(77, 1));
+    assert_eq!(store.inner.last_persisted().unwrap_or_default().0, LogId::new(77, 1));
 }

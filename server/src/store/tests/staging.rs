@@ -78,7 +78,7 @@ fn staged_file_becomes_the_store_even_after_restart() {
         drop(view);
 
         store = reopen(store, &dir);
-        assert_eq!(store.inner.last_persisted().0, POSITION);
+        assert_eq!(store.inner.last_persisted().unwrap_or_default().0, POSITION);
         store.apply(put("later", "x")).unwrap();
         assert_eq!(keys(&reopen(store, &dir)), 4);
     }
