@@ -66,6 +66,10 @@ jobs:
         uses: actions/attest-build-provenance@v2
         with:
           subject-path: packages/*
+      - name: Publish the crates
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
+        run: .ci/upload-crates
       - name: Publish the images for both architectures
         env:
           TOKEN: ${{ github.token }}
@@ -77,10 +81,6 @@ jobs:
             skopeo copy "oci-archive:packages/little-raft-$version-linux-$architecture-image.tar" "docker://$image:$version-$architecture"
           done
           docker buildx imagetools create -t "$image:$version" "$image:$version-amd64" "$image:$version-arm64"
-      - name: Publish the crates
-        env:
-          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
-        run: cargo publish --workspace
       - name: Publish the files
         env:
           GH_TOKEN: ${{ github.token }}

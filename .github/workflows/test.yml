@@ -21,6 +21,9 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The API and the fixtures are compared with those of the last release's tag.
+          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version: stable

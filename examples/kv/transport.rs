@@ -24,10 +24,13 @@ const QUEUED_MESSAGES_MAX: usize = 256;
 pub fn routes(inbox: Inbox) -> axum::Router {
     let deliver = axum::routing::post(|mut body: Bytes| async move {
         while !body.is_empty() {
-            let Some(message) = next_message(&mut body) else {
+            let Some(bytes) = next_message(&mut body) else {
                 return StatusCode::BAD_REQUEST;
             };
-            inbox.deliver(message);
+            // A newer peer may send a kind of message that this version cannot decode.
+            if let Ok(message) = Message::from_bytes(bytes) {
+                inbox.deliver(message);
+            }
         }
         StatusCode::OK
     });
@@ -45,10 +48,9 @@ fn encode_batch(batch: impl Iterator<Item = Message>) -> Vec<u8> {
     body
 }
 
-fn next_message(body: &mut Bytes) -> Option<Message> {
+fn next_message(body: &mut Bytes) -> Option<Bytes> {
     let length = body.try_get_u32().ok()? as usize;
-    let bytes = (length <= body.len()).then(|| body.split_to(length))?;
-    Message::from_bytes(bytes).ok()
+    (length <= body.len()).then(|| body.split_to(length))
 }
 
 #[derive(Default)]

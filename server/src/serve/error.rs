@@ -87,7 +87,7 @@ impl From<StartError> for ServeError {
 }
 
 impl ServeError {
-    /// Returns the exit code: 2 for a usage error, 3 for corrupt data or data of another cluster,
+    /// Returns the exit code: 2 for a usage error, 3 for corrupt, conflicting or foreign data,
     /// and 1 otherwise. Our systemd unit restarts the server only after exit code 1.
     pub fn exit_code(&self) -> ExitCode {
         match self {

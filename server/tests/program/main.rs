@@ -48,8 +48,8 @@ mod random_differential;
 mod range_stream;
 mod recover;
 mod rejoining;
-#[cfg(target_os = "linux")]
 mod releases;
+#[cfg(target_os = "linux")]
 mod reserve;
 mod restore_signals;
 mod serve;

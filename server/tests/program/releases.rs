@@ -58,6 +58,7 @@ fn data_directories_and_backups_are_readable() {
         assert_has_everything(&mut server);
 
         remove_data(&mut server);
+        server.0.set_flag("--name", "default");
         let (code, _, error) = restore(&dir.join("backup").display().to_string(), &server.0);
         assert_eq!(code, Some(0), "{error}");
         assert_has_everything(&mut server);

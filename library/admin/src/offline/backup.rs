@@ -70,7 +70,8 @@ impl Backup {
     /// Reads a whole backup, and verifies its checksums.
     ///
     /// # Errors
-    /// Fails if the input is unreadable, truncated or corrupt, or is not a backup.
+    /// Fails if the input is unreadable, truncated or corrupt, or is not a backup. The error
+    /// is [`Unsupported`](io::ErrorKind::Unsupported) if a newer release has written it.
     pub fn verify(mut input: impl Read + Send + 'static) -> io::Result<Self> {
         let header = Header::read(&mut input)?;
         let (sessions, ()) = read_with(input, |_| Ok(()))?;
@@ -162,6 +163,10 @@ impl Header {
     fn read(input: &mut impl Read) -> io::Result<Self> {
         let mut bytes = [0; HEADER_BYTES];
         let length = io::copy(&mut input.take(bytes.len() as u64), &mut &mut bytes[..])?;
+        if let Some(format) = other_format(&bytes) {
+            let text = format!("the backup has format {format}; use the binary that wrote it");
+            return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+        }
         let (numbers, _) = bytes[MAGIC.len()..].as_chunks();
         let number = |index: usize| u64::from_le_bytes(numbers[index]);
         let header = Self {
@@ -175,9 +180,16 @@ impl Header {
         // Encoding the header again verifies its length, its magic number and its checksum.
         let is_intact = header.encode() == bytes[..length as usize];
         if !is_plausible || !is_intact {
-            let text = "the file is not a backup, or its header is corrupt or has another format";
+            let text = "the file is not a backup, or its header is corrupt";
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         Ok(header)
     }
+}
+
+/// Returns the format number in the first line of a backup, unless it is ours.
+fn other_format(header: &[u8]) -> Option<u32> {
+    let (line, _) = header.split_at(header.iter().position(|byte| *byte == b'\n')?);
+    let number = str::from_utf8(line).ok()?.strip_prefix("Little Raft backup, format ")?;
+    number.parse().ok().filter(|_| !header.starts_with(MAGIC))
 }

@@ -115,6 +115,12 @@ fn every_truncation_and_bit_flip_is_rejected() {
     }
 }
 
+#[test]
+fn backup_of_a_newer_release_is_not_corrupt() {
+    let error = Backup::verify(Cursor::new("Little Raft backup, format 12\nanything")).unwrap_err();
+    assert_eq!(error.to_string(), "the backup has format 12; use the binary that wrote it");
+}
+
 #[cfg(unix)]
 #[test]
 fn link_is_not_replaced() {

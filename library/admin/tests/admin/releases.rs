@@ -1,8 +1,10 @@
 //! The data and the endpoints of earlier releases, which `testing/fixtures/README.md` describes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::time::{Duration, SystemTime};
 
+use littleraft::request::{ProposeOptions, RequestId};
 use littleraft::{Context, StateMachine};
 use littleraft_groups::{Error, Groups, Options};
 use littleraft_test_support::fixtures::{pack_files, release_texts, unpack_files};
@@ -16,9 +18,13 @@ use crate::fixture::{Hosts, Node, admin, serve, wait};
 use crate::groups::start_hosts;
 use crate::restore::restore;
 
-/// Stores its commands. Like the fixtures, these types must never change.
+/// Stores and returns its commands, and counts the timers that `Unit` sets. Like the fixtures, these types must never change.
 #[derive(Default, Serialize, Deserialize)]
-struct History(Vec<Command>);
+struct History {
+    commands: Vec<Command>,
+    deadline: Option<SystemTime>,
+    timers: u64,
+}
 
 /// Has each kind of value in serde's data model.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,10 +37,23 @@ enum Command {
 
 impl StateMachine for History {
     type Command = Command;
-    type Response = ();
+    type Response = Command;
 
-    fn apply(&mut self, command: Command, _: &Context) {
-        self.0.push(command);
+    fn apply(&mut self, command: Command, context: &Context) -> Command {
+        if command == Command::Unit {
+            self.deadline = Some(context.time);
+        }
+        self.commands.push(command.clone());
+        command
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        self.deadline
+    }
+
+    fn on_timer(&mut self, _: &Context) {
+        self.deadline = None;
+        self.timers += 1;
     }
 }
 
@@ -67,14 +86,26 @@ fn start_history(hosts: &Hosts) -> Node<History> {
     Node { replica: builder.start(History::default).unwrap(), endpoint }
 }
 
-/// The commands are once in the snapshot and once in the log. The backup is in `file`.
+/// The commands are once in the snapshot and once in the log. The backup is in `file`, and the
+/// ids of the first commands, whose responses are in the snapshot, in `ids`.
 fn service_fixture() -> String {
     let hosts = hosts();
     let node = start_history(&hosts);
-    let propose_all = || commands().map(|command| wait(node.propose(command)));
-    propose_all();
+    let await_timers =
+        |count| wait(node.read_when(move |history| (history.timers == count).then_some(())));
+    let mut session = wait(node.register_session());
+    let ids = commands().map(|command| {
+        let id = session.next_request_id();
+        wait(node.propose_with(command, ProposeOptions::new().request_id(id)));
+        id
+    });
+    fs::write(hosts.path("ids"), serde_json::to_vec(&ids).unwrap()).unwrap();
+    await_timers(1);
     wait(node.take_snapshot());
-    propose_all();
+    for command in commands() {
+        wait(node.propose(command));
+    }
+    await_timers(2);
     hosts.run_at(&node, "backup file").text();
     drop(node);
     pack_files(&hosts.path(""))
@@ -82,15 +113,24 @@ fn service_fixture() -> String {
 
 #[test]
 fn commands_snapshots_and_backups_are_readable() {
-    let history = |hosts| wait(start_history(hosts).read(|history| history.0.clone()));
-    let expected = [commands(), commands()].concat();
-    let releases: Vec<_> =
-        release_texts("service", service_fixture).iter().map(|text| unpacked(text)).collect();
-    for hosts in &releases {
-        assert_eq!(history(hosts), expected);
+    let history =
+        |node: &Node<History>| wait(node.read(|state| (state.commands.clone(), state.timers)));
+    let expected = ([commands(), commands()].concat(), 2);
+    for fixture in release_texts("service", service_fixture) {
+        let hosts = unpacked(&fixture);
+        let node = start_history(&hosts);
+        let ids: Vec<RequestId> =
+            serde_json::from_slice(&fs::read(hosts.path("ids")).unwrap()).unwrap();
+        for (id, command) in ids.into_iter().zip(commands()) {
+            let retry = node.propose_with(command.clone(), ProposeOptions::new().request_id(id));
+            assert_eq!(wait(retry).response, command);
+        }
+        assert_eq!(history(&node), expected);
+
+        drop(node);
         hosts.wipe(1);
         hosts.run(&restore(1, 1)).text();
-        assert_eq!(history(hosts), expected);
+        assert_eq!(history(&start_history(&hosts)), expected);
     }
 }
 
@@ -170,19 +210,32 @@ fn describe_metric(line: &str) -> Option<&str> {
     }
 }
 
+/// Adds the path of each field, and its type unless it is null.
 fn describe_json(path: &str, value: &Value, lines: &mut BTreeSet<String>) {
     lines.insert(path.trim_end().into());
-    match value {
+    let kind = match value {
         Value::Object(fields) => {
             for (name, field) in fields {
                 describe_json(&format!("{path}.{name}"), field, lines);
             }
+            return;
         }
         Value::Array(items) => {
-            items.iter().for_each(|item| describe_json(&format!("{path}[]"), item, lines));
+            for item in items {
+                describe_json(&format!("{path}[]"), item, lines);
+            }
+            return;
         }
-        _ => {}
-    }
+        Value::Null => return,
+        // Whether there is a problem depends on the time since the start.
+        _ if path.ends_with("problem") => return,
+        // The names of an enum's variants are also a promise.
+        Value::String(role) if path.ends_with("role") => role,
+        Value::String(_) => "string",
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "number",
+    };
+    lines.insert(format!("{path}: {kind}"));
 }
 
 #[test]

@@ -34,8 +34,10 @@ pub(crate) const INCOMPATIBLE_HINT: &str = "the data is intact, so restart this 
 pub struct FatalError(pub(crate) FatalCause);
 
 impl FatalError {
-    /// Returns whether the replica's data is corrupt, has diverged, or does not belong to its
-    /// cluster. A supervisor should then not restart the replica, because it would fail again.
+    /// Returns whether the replica's data is corrupt, conflicts with that of the other members, or
+    /// does not belong to its cluster. A supervisor should then not restart the replica, because it
+    /// would fail again. **Never delete the data automatically**, because it may be the only
+    /// complete copy.
     pub fn is_invalid_data(&self) -> bool {
         match &self.0 {
             FatalCause::Replaced
@@ -48,7 +50,7 @@ impl FatalError {
             | FatalCause::ExistingState
             | FatalCause::UnusableState(_)
             | FatalCause::Blocked { .. } => true,
-            FatalCause::StartFailed { is_corrupt, .. } => *is_corrupt,
+            FatalCause::StartFailed { is_invalid_data, .. } => *is_invalid_data,
             FatalCause::Open(error) => matches!(error, StorageError::Corrupt(_)),
             FatalCause::Outdated { .. }
             | FatalCause::Storage(_)
@@ -127,8 +129,8 @@ pub enum FatalCause {
     StartFailed {
         /// The message of the `StartError`.
         error: Arc<str>,
-        /// Whether data is still corrupt or missing.
-        is_corrupt: bool,
+        /// See [`FatalError::is_invalid_data`].
+        is_invalid_data: bool,
     },
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]

@@ -166,7 +166,6 @@ fn message_fixture() -> String {
 #[test]
 fn message_fixtures_round_trip() {
     let releases = release_texts("messages", message_fixture);
-    let mut kinds = HashSet::new();
     for fixture in releases.iter().flat_map(|text| text.split("\n\n")) {
         let [name, values, bytes] = fixture.lines().collect::<Vec<_>>()[..] else {
             panic!("expected three lines: {fixture}");
@@ -176,14 +175,19 @@ fn message_fixtures_round_trip() {
         let message = message.unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(values_of(&message), values, "{name}: {message:?}");
         assert_eq!(message.to_bytes(), bytes, "{name}: {message:?}");
-        kinds.insert(message.body.to_bytes()[1]);
     }
-    // Every other message kind must be unknown, so that the fixtures have an example of each.
+}
+
+/// The next release's fixture is written from these examples.
+#[test]
+fn examples_include_each_kind_of_message() {
+    let examples = crate::message_examples::messages();
+    let kinds: HashSet<_> = examples.map(|message| message.body.to_bytes()[1]).collect();
     for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind)) {
         // A variant without fields.
         let error = Body::from_bytes(vec![0x82, 0x18, kind, 0x80].into()).err();
         let is_unknown = error.is_some_and(|error| error.to_string().contains("unknown enum"));
-        assert!(is_unknown, "no fixture for message kind {kind}");
+        assert!(is_unknown, "no example of message kind {kind}");
     }
 }
 

@@ -106,9 +106,11 @@ impl MemberChange {
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let [replica, _second, _third] = three(&MemoryCluster::new());
     /// # replica.propose(1).wait()?;
+    /// # use littleraft::membership::Role;
     /// # let voters = [ReplicaId(1), ReplicaId(2)];
     /// let old = replica.status().membership;
-    /// let others = old.voters().filter(|id| !voters.contains(id));
+    /// let will_vote = old.members.iter().filter(|member| member.next_role == Some(Role::Voter));
+    /// let others = will_vote.map(|member| member.id).filter(|id| !voters.contains(id));
     /// let change = others.fold(MemberChange::new(), MemberChange::demote); // or `remove`
     /// let change = voters.iter().copied().fold(change, MemberChange::promote);
     /// let new = replica.change_members(change).wait()?;

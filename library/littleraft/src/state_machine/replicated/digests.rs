@@ -75,7 +75,7 @@ pub(crate) struct Digests {
     ours: Option<DigestReport>,
     /// The digests that all replicas have reported for that index.
     reported: BTreeMap<ReplicaId, u64>,
-    /// The last index at which a majority had this replica's digest, or zero.
+    /// The last index at which a majority had this replica's digest.
     pub(crate) last_match: Option<u64>,
     pub(crate) last_mismatch: Option<DigestMismatch>,
 }
