@@ -1,8 +1,9 @@
 //! Measures how slow a host is as a leader.
 //!
-//! A single replica compares itself with its peers through its pings, but those of a group are too
-//! rare. A host's *latency* is its round trip to the nearer half of its peers, plus the time of a
-//! sync. Each sample has the fastest sync since the previous one, so that outliers don't count.
+//! A replica without groups detects a slow leader from its pings. A group pings too rarely for that,
+//! so the hosts compare themselves instead. A host's *latency* is the median round-trip time to its
+//! peers, plus the time of a sync. Each sample uses the fastest sync since the previous sample, so
+//! that outliers don't count.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use crate::transport::PeerStatus;
 
 /// The number of samples in which a host must be slow in order to lose its leaders.
 const MIN_SAMPLES: usize = 10;
-/// The number for which it then receives none, because it may be slow only while it leads.
+/// The number of samples for which a slow host receives no leaders, because it may be slow only
+/// while it leads.
 const MAX_SAMPLES: usize = 30;
 /// A smaller difference between two hosts is ignored.
 const MARGIN: Duration = Duration::from_millis(20);
@@ -36,14 +38,16 @@ impl Latency {
         let mut round_trips: Vec<_> =
             peers.filter(|peer| peer.is_up).map(|peer| peer.round_trip).collect();
         round_trips.sort_unstable();
-        let median = round_trips.get(round_trips.len().saturating_sub(1) / 2);
+        let Some(&median) = round_trips.get(round_trips.len().saturating_sub(1) / 2) else {
+            return;
+        };
         self.samples_without_sync += 1;
         if let Some(sync) = self.fastest_sync.take() {
             self.sync = sync;
             self.samples_without_sync = 0;
         }
         let sync = if self.samples_without_sync < MIN_SAMPLES { self.sync } else { Duration::ZERO };
-        self.samples.push_front(sync.saturating_add(median.copied().unwrap_or_default()));
+        self.samples.push_front(sync.saturating_add(median));
         self.samples.truncate(MAX_SAMPLES);
     }
 
@@ -52,15 +56,32 @@ impl Latency {
         recent.filter(|_| self.samples.len() >= MIN_SAMPLES).copied().unwrap_or_default()
     }
 
-    /// Returns the second highest sample, so that a single pause does not count.
+    /// Returns the second highest sample, so that a single pause does not count. A host with too few
+    /// samples must not appear to be the fastest.
     pub(super) fn max(&self) -> Duration {
         let mut samples = Vec::from(self.samples.clone());
         samples.sort_unstable();
-        samples.iter().nth_back(1).copied().unwrap_or_default()
+        samples.iter().nth_back(1).copied().unwrap_or(Duration::MAX)
     }
 }
 
 /// Returns whether a latency is clearly higher than the maximum of the `fastest` host.
 pub(super) fn is_slow(latency: Duration, fastest: Duration) -> bool {
     latency.saturating_sub(MARGIN) / 2 > fastest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DISTANT: Duration = Duration::from_millis(100);
+
+    #[test]
+    fn host_that_has_not_reached_its_peers_makes_no_other_look_slow() {
+        let mut latency = Latency::default();
+        for _ in 0..MAX_SAMPLES {
+            assert!(!is_slow(DISTANT, latency.max()));
+            latency.sample([].iter());
+        }
+    }
 }

@@ -36,7 +36,7 @@ pub(super) struct Bootstrap {
     is_adopted: bool,
     /// The time and the source of the latest ping from a cluster with the same settings.
     existing: Option<(Instant, String)>,
-    /// The time of the first attempt at a bootstrap.
+    /// The time of the first attempt at a bootstrap with the current members.
     started_at: Option<Instant>,
 }
 
@@ -66,8 +66,16 @@ impl Bootstrap {
     /// Gives an idle replica its initial members.
     pub(super) fn initialize(&mut self, own: &Applicant, members: Vec<Member>) {
         if own.is_idle() {
-            self.members = members;
+            self.set_members(members);
             self.is_adopted = false;
+        }
+    }
+
+    /// Restarts the wait for pings if the members change, because only matching pings count.
+    fn set_members(&mut self, members: Vec<Member>) {
+        if members != self.members {
+            self.members = members;
+            self.started_at = None;
         }
     }
 
@@ -119,7 +127,7 @@ impl Bootstrap {
             && members.len() <= PEERS_MAX
             && members.iter().all(|member| is_valid_address(&member.address));
         if is_acceptable {
-            self.members = members.clone();
+            self.set_members(members.clone());
             self.is_adopted = true;
         }
         is_acceptable

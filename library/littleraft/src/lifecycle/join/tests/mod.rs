@@ -242,6 +242,20 @@ fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
 }
 
 #[test]
+fn wait_of_a_sole_member_starts_when_it_gets_its_list() {
+    let mut joiner = idle(1);
+    joiner.initialize(voters(3));
+    assert_eq!(
+        poll(&mut joiner, START),
+        Err(JoinCause::MissingMembers([2, 3].map(ReplicaId).into()))
+    );
+    // Only pings with the settings of the new list show whether that cluster exists.
+    joiner.initialize(vec![Member::voter(1, "10.0.0.1:1")]);
+    assert_eq!(poll(&mut joiner, START + 10 * SECOND), Err(JoinCause::SoleMember));
+    assert!(poll(&mut joiner, START + 12 * SECOND).is_ok());
+}
+
+#[test]
 fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
     for is_repairing in [false, true] {
         let mut sole = joiner(1, DiskContents::Empty, |settings| settings.members = voters(1));
