@@ -41,6 +41,8 @@ impl Floor {
         thread::scope(|scope| {
             let start_follower = |log| {
                 let (stream, accepted) = connect()?;
+                // The follower ends with an error when the leader disconnects. If it ends earlier,
+                // the leader fails.
                 scope.spawn(move || follow(log, accepted, batch_bytes));
                 io::Result::Ok(Follower { stream, acknowledged: 0 })
             };

@@ -1,7 +1,7 @@
 // Draws the replicas as the dashboard does, with the links and the pending messages between them.
 
 import { html, useMemo, useRef } from './dashboard/preact.js';
-import { Node, placesIn } from './dashboard/ring.js';
+import { Node, layoutIn } from './dashboard/ring.js';
 import { useWidth } from './dashboard/shared.js';
 import { useActions } from './actions.js';
 import { Shape, isCut, pairsOf } from './network.js';
@@ -11,15 +11,15 @@ export function Diagram() {
   const { cluster } = session;
   const box = useRef();
   const width = useWidth(box);
-  const places = width > 0 && placesIn(width, cluster.replicas.map(({ id }) => ({ id, name: `Replica ${id}` })), 300);
+  const layout = width > 0 && layoutIn(width, cluster.replicas.map(({ id }) => ({ id, name: `Replica ${id}` })), 300);
   const dots = useDots(cluster.messages, session.steps);
   return html`
     <figure class="ring" ref=${box}>
-      ${places && html`
-        <svg width=${width} height=${places.height} role="img" aria-label="Diagram of the replicas and the messages, which are also listed on this page">
-          ${pairsOf(cluster).map(pair => html`<${Link} ends=${pair.map(id => places.places.get(id))} isBroken=${isCut(cluster, pair)} />`)}
-          ${cluster.replicas.map(replica => html`<${Node} key=${replica.id} replica=${replica} places=${places} />`)}
-          ${dots.map(dot => html`<${Dot} key=${dot.key} dot=${dot} places=${places} />`)}
+      ${layout && html`
+        <svg width=${width} height=${layout.height} role="img" aria-label="Diagram of the replicas and the messages, which are also listed on this page">
+          ${pairsOf(cluster).map(pair => html`<${Link} ends=${pair.map(id => layout.places.get(id))} isBroken=${isCut(cluster, pair)} />`)}
+          ${cluster.replicas.map(replica => html`<${Node} key=${replica.id} replica=${replica} layout=${layout} />`)}
+          ${dots.map(dot => html`<${Dot} key=${dot.key} dot=${dot} layout=${layout} />`)}
         </svg>`}
     </figure>`;
 }
@@ -51,7 +51,7 @@ function useDots(messages, steps) {
 }
 
 /** A message waits on its link, and the oldest one is closest to the recipient. Opposite directions use opposite sides. */
-function Dot({ dot, places: { places, radius } }) {
+function Dot({ dot, layout: { places, radius } }) {
   const from = places.get(dot.from);
   const to = places.get(dot.to);
   if (!from || !to) return null;

@@ -159,9 +159,9 @@ statuses! {
 
 fn auth_code(rejection: AuthRejection) -> Code {
     match rejection {
-        AuthRejection::NoUser
-        | AuthRejection::NoRole
-        | AuthRejection::NoPermission
+        AuthRejection::EmptyUserName
+        | AuthRejection::EmptyRoleName
+        | AuthRejection::MissingPermission
         | AuthRejection::Failed
         | AuthRejection::InvalidManagement
         | AuthRejection::OldRevision => Code::InvalidArgument,

@@ -12,8 +12,8 @@ use crate::ready::{NotReady, check_role};
 
 /// The timeout of a change, after which its outcome is reported as unknown.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout until a response begins. It is longer than that of a change, whose error is more
-/// precise.
+/// How long a client waits for the start of a response. It exceeds [`CHANGE_TIMEOUT`], so that the
+/// client receives the server's more precise error.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(35);
 /// The time after which a backup that makes no progress is abandoned.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -111,7 +111,7 @@ fn problem(status: &Status) -> Option<String> {
     } else if let Some(repair) = repair.filter(|repair| repair.finished_at.is_none()) {
         Some(format!("repairing: {}", repair.cause))
     } else if let Some(error) = &status.snapshot_error {
-        Some(format!("snapshots fail: {error}"))
+        Some(format!("snapshot problem: {error}"))
     } else if let Some(address) = status.moved.get(&status.id) {
         Some(describe_move(status.id, address))
     } else if let Err(reason) = check_role(status) {

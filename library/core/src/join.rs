@@ -88,7 +88,7 @@ pub enum JoinRejection {
     /// A process with the same replica id still responds.
     #[n(5)]
     StillActive,
-    /// The peer belongs to another cluster than the replica's data.
+    /// The peer and the replica's data belong to different clusters.
     #[n(6)]
     OtherCluster,
     /// The peer has no leader.
@@ -150,9 +150,8 @@ impl fmt::Display for JoinRejection {
             }
             Self::StillActive => "another process with this replica id still responds",
             Self::OtherCluster => {
-                "it belongs to another cluster than this replica's data; stop it if that cluster \
-                 was abandoned, and move this replica's data aside only if that cluster has the \
-                 data that you need"
+                "it belongs to another cluster; stop it if that cluster was abandoned, and move \
+                 this replica's data aside only if that cluster has the data that you need"
             }
             Self::NoLeader | Self::Repairing => {
                 let state = match self {

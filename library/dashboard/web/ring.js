@@ -15,15 +15,15 @@ export function Ring({ frame, hidesTimer }) {
   const box = useRef();
   const width = useWidth(box);
   const leader = leaderOf(frame);
-  const places = width ? placesIn(width, frame.replicas.map(({ id, name }) => ({ id, name: words.subject(name) }))) : null;
+  const layout = width ? layoutIn(width, frame.replicas.map(({ id, name }) => ({ id, name: words.subject(name) }))) : null;
   return html`
     <figure class="ring" ref=${box}>
-      ${places && html`
-        <svg width=${width} height=${places.height} role="img" aria-label=${words.drawing}>
+      ${layout && html`
+        <svg width=${width} height=${layout.height} role="img" aria-label=${words.drawing}>
           ${leader && frame.replicas.filter(to => to !== leader && to.condition !== 'unknown').map(to => html`
-            <${Link} key=${to.id} leader=${leader} to=${to} places=${places} />`)}
+            <${Link} key=${to.id} leader=${leader} to=${to} layout=${layout} />`)}
           ${frame.replicas.map(replica => html`
-            <${Node} key=${replica.id} replica=${replica} places=${places} hidesTimer=${hidesTimer} />`)}
+            <${Node} key=${replica.id} replica=${replica} layout=${layout} hidesTimer=${hidesTimer} />`)}
         </svg>`}
       <figcaption>
         <p>${words.termLegend}</p>
@@ -33,7 +33,7 @@ export function Ring({ frame, hidesTimer }) {
 }
 
 /** Computes the layout, including each replica's position by ID. */
-export function placesIn(width, replicas, fixedHeight) {
+export function layoutIn(width, replicas, fixedHeight) {
   const wide = width >= WIDE;
   const radius = wide ? 32 : 23;
   const label = 48;
@@ -58,10 +58,10 @@ export function placesIn(width, replicas, fixedHeight) {
 }
 
 /** Draws a replica. `hidesTimer` hides the animated election timer. */
-export function Node({ replica, places, hidesTimer }) {
+export function Node({ replica, layout, hidesTimer }) {
   const words = useWords();
-  const { x, y, up, name } = places.places.get(replica.id);
-  const { radius } = places;
+  const { x, y, up, name } = layout.places.get(replica.id);
+  const { radius } = layout;
   const isRunning = replica.condition === 'runs';
   const state = isRunning ? words.states[replica.state] : words.conditions[replica.condition];
   const role = words.parts[replica.part];
@@ -94,11 +94,11 @@ const widthOf = text => [...text].reduce((sum, character) => sum + (character > 
  * Draws the link from the leader to another replica, which appears broken if that replica is not
  * responding.
  */
-function Link({ leader, to, places }) {
+function Link({ leader, to, layout }) {
   const words = useWords();
   const follower = leader.followers?.find(({ id }) => id === to.id);
-  const from = places.places.get(leader.id);
-  const end = places.places.get(to.id);
+  const from = layout.places.get(leader.id);
+  const end = layout.places.get(to.id);
   const kind = follower ? (follower.gets_snapshot ? 'snapshot' : '') : 'broken';
   const behind = follower ? behindLeader(leader, follower) : 0;
   const facts = follower && [
@@ -112,7 +112,7 @@ function Link({ leader, to, places }) {
   return html`
     <g class="link ${kind}">
       <line x1=${from.x} y1=${from.y} x2=${end.x} y2=${end.y} />
-      ${places.labelled && facts && html`<rect x=${x - boxWidth / 2} y=${y - facts.length * 8} width=${boxWidth} height=${facts.length * 16} />`}
-      ${places.labelled && facts?.map((fact, at) => html`<text x=${x} y=${y + 4 + (at - (facts.length - 1) / 2) * 15}>${fact}</text>`)}
+      ${layout.labelled && facts && html`<rect x=${x - boxWidth / 2} y=${y - facts.length * 8} width=${boxWidth} height=${facts.length * 16} />`}
+      ${layout.labelled && facts?.map((fact, at) => html`<text x=${x} y=${y + 4 + (at - (facts.length - 1) / 2) * 15}>${fact}</text>`)}
     </g>`;
 }

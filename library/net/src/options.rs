@@ -33,7 +33,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            max_frame_bytes: (16 << 20) + (64 << 10),
+            max_frame_bytes: littleraft_core::Message::DEFAULT_BYTES_MAX,
             // Large enough for everything that a replica forwards to its leader at once, plus one
             // message.
             max_queue_bytes: 80 << 20,

@@ -56,7 +56,8 @@ fn forward(mut from: TcpStream, mut to: TcpStream, epoch: Arc<AtomicUsize>) {
             }
             thread::sleep(Duration::from_micros(10 * count as u64));
         }
-        to.shutdown(Shutdown::Both)
+        // This fails only if the connection is already closed.
+        let _ = to.shutdown(Shutdown::Both);
     });
 }
 
@@ -119,18 +120,17 @@ fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
 }
 
 #[test]
-fn reset_and_failed_lookup_indicate_no_crash() {
-    let closing = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = closing.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        for connection in closing.incoming() {
-            drop(connection);
-        }
-    });
-    let one = start(listen());
-    one.send(&address, read(1, 2, 1));
-    one.send("no port", read(1, 3, 1));
-    one.wait_unreachable("reset", 3);
-    one.wait_unreachable("cannot resolve no port", 3);
+fn reset_indicates_no_crash_even_after_the_peer_has_disconnected() {
+    // Without its target, the proxy accepts each connection and closes it.
+    let (one, two, _) = pair_with_proxy();
+    drop(two);
+    one.wait_unreachable("reset", 8);
     assert_eq!(one.recorder.with(|record| record.crashed.len()), 0);
+}
+
+#[test]
+fn failed_lookup_is_reported() {
+    let one = start(listen());
+    one.send("no port", read(1, 3, 1));
+    one.wait_unreachable("cannot resolve no port", 3);
 }

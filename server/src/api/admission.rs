@@ -18,7 +18,7 @@ impl Api {
     ///
     /// Returns an error if there is no leader or the caller is not authorized to use the method.
     pub(super) async fn authorize(&self, request: &Parts) -> Result<Caller, Status> {
-        self.update_auth_state(request);
+        self.authenticate_connection(request);
         match request.uri.path() {
             // Methods that report this member's health must work while the cluster is unavailable.
             path if path.starts_with("/grpc.health.v1.Health/") => {}
@@ -28,7 +28,7 @@ impl Api {
             }
             _ => self.node.catch_up().await?,
         }
-        self.update_auth_state(request);
+        self.authenticate_connection(request);
         let caller = self.identify(request)?;
         if !manages_cluster(request.uri.path()) {
             return Ok(caller);

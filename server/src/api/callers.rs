@@ -120,7 +120,7 @@ impl Api {
 
     /// Marks the connection as authenticated if this request has valid credentials or
     /// authentication is disabled.
-    pub(super) fn update_auth_state(&self, request: &Parts) {
+    pub(super) fn authenticate_connection(&self, request: &Parts) {
         let auth_state = &Connection::from_extensions(&request.extensions).auth_state;
         if !auth_state.is_anonymous() {
             return;

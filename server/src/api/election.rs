@@ -72,7 +72,7 @@ impl Election for Elections {
         let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
-        self.0.hub.permit(&caller, &queue(&name)).map_err(rejected)?;
+        self.0.hub.check_permission(&caller, &queue(&name)).map_err(rejected)?;
         let (leader, revision) = self.0.find_first(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         let permit = connection.response_budget.take_at_once(kv.key.len() + kv.value.len())?;
@@ -89,7 +89,7 @@ impl Election for Elections {
         let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
-        self.0.hub.permit(&caller, &queue(&name)).map_err(rejected)?;
+        self.0.hub.check_permission(&caller, &queue(&name)).map_err(rejected)?;
         let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {

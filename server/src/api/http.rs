@@ -21,32 +21,39 @@ use crate::work::Queue;
 /// Adds the monitoring endpoints and the JSON gateway to the gRPC services.
 pub fn add(grpc: Handler, api: Arc<Api>) -> Routers {
     Routers {
-        monitoring: monitoring_routes(Arc::clone(&api)).fallback(not_found),
+        monitoring: monitoring_routes(health::routes(), Arc::clone(&api), |api| {
+            (&api.metrics, api.node.status())
+        }),
         gateway: gateway::routes(grpc.clone(), Some(api)),
         grpc,
         dashboard: Router::new(),
     }
 }
 
-/// Returns the monitoring endpoints.
-fn monitoring_routes(api: Arc<Api>) -> Router {
-    let metrics = metrics_route(|api: &Api| (&api.metrics, api.node.status()));
-    let vars = |State(api): State<Arc<Api>>| async move {
-        json_response(StatusCode::OK, &vars::vars(&api.node.status()))
+/// Returns the metrics and the status of a member.
+type Source<S> = fn(&S) -> (&Metrics, littleraft::status::Status);
+
+/// Adds the other monitoring endpoints to the `health` endpoints.
+fn monitoring_routes<S: Send + Sync + 'static>(
+    health: Router<Arc<S>>,
+    state: Arc<S>,
+    source: Source<S>,
+) -> Router {
+    let vars = async move |State(state): State<Arc<S>>| {
+        json_response(StatusCode::OK, &vars::vars(&source(&state).1))
     };
-    health::routes()
+    health
         .route("/version", get(version))
-        .route("/metrics", metrics)
+        .route("/metrics", metrics_route(source))
         .route("/debug/vars", get(vars))
-        .with_state(api)
+        .fallback(not_found)
+        .with_state(state)
 }
 
 /// Returns the `/metrics` handler. Rendering the metrics takes about a millisecond, and
 /// unauthenticated clients can request them, so all requests are queued and served by a single
 /// thread to limit CPU usage.
-fn metrics_route<S: Send + Sync + 'static>(
-    source: fn(&S) -> (&Metrics, littleraft::status::Status),
-) -> MethodRouter<Arc<S>> {
+fn metrics_route<S: Send + Sync + 'static>(source: Source<S>) -> MethodRouter<Arc<S>> {
     let queue = Arc::new(Queue::new(1));
     get(async move |State(state): State<Arc<S>>, request: Request| {
         let origin = Connection::from_extensions(request.extensions()).origin;
@@ -68,16 +75,9 @@ pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
     let grpc =
         router.fallback(|| async move { for_grpc.no_data().into_http::<axum::body::Body>() });
     let grpc = Handler::from_service(grpc.with_state::<()>(()));
-    let metrics = metrics_route(|witness: &Witness| (&witness.metrics, witness.status()));
-    let vars = |State(witness): State<Arc<Witness>>| async move {
-        json_response(StatusCode::OK, &vars::vars(&witness.status()))
-    };
-    let routes = health::witness_routes()
-        .route("/version", get(version))
-        .route("/metrics", metrics)
-        .route("/debug/vars", get(vars))
-        .fallback(not_found)
-        .with_state(witness);
+    let routes = monitoring_routes(health::witness_routes(), witness, |witness| {
+        (&witness.metrics, witness.status())
+    });
     Routers {
         gateway: gateway::routes(grpc.clone(), None),
         grpc,

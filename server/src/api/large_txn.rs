@@ -32,7 +32,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
     /// Handles a transaction, queuing it for a blocking thread if it is large.
-    pub(super) async fn pass_txn(
+    pub(super) async fn dispatch_txn(
         &self,
         request: Request,
         next: &Handler,

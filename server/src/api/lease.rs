@@ -43,7 +43,7 @@ impl Lease for Leases {
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let caller = caller(&request);
         let revoke = Kind::LeaseRevoke(request.into_inner());
-        self.0.permit(&caller, &revoke).await?;
+        self.0.check_permission(&caller, &revoke).await?;
         match self.0.node.propose_for(caller, revoke).await? {
             CommandResponse::LeaseRevoke(response) => {
                 let header = self.0.complete_header(response.header);

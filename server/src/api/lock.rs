@@ -45,7 +45,7 @@ impl Lock for Locks {
             DeleteRangeRequest { key: request.into_inner().key, ..DeleteRangeRequest::default() };
         store::check_delete_range(&delete).map_err(rejected)?;
         let delete = Kind::DeleteRange(delete);
-        self.0.permit(&caller, &delete).await?;
+        self.0.check_permission(&caller, &delete).await?;
         match self.0.node.propose_for(caller, delete).await? {
             CommandResponse::DeleteRange(response) => Ok(Response::new(UnlockResponse {
                 header: self.0.complete_header(response.header),

@@ -69,7 +69,7 @@ impl Services {
         let service = self.methods.get(path).ok_or_else(|| unimplemented(path))?;
         if path == large_txn::PATH {
             // This future is large, so keep it out of the futures of all other requests.
-            Box::pin(self.api.pass_txn(request, service)).await
+            Box::pin(self.api.dispatch_txn(request, service)).await
         } else {
             Ok(service.run(request).await)
         }

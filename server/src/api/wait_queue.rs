@@ -171,7 +171,7 @@ impl Api {
         request: TxnRequest,
     ) -> Result<TxnResponse, Status> {
         let command = Kind::Txn(request);
-        self.permit(caller, &command).await?;
+        self.check_permission(caller, &command).await?;
         match self.node.propose_for(caller.clone(), command).await? {
             CommandResponse::Txn(response) => {
                 Ok(TxnResponse { header: self.complete_header(response.header), ..response })

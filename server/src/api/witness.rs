@@ -31,6 +31,7 @@ pub struct Witness {
     pub metrics: Arc<Metrics>,
 }
 
+// Only `status` is routed. The trait requires the other methods.
 #[tonic::async_trait]
 impl Maintenance for Witness {
     async fn status(
@@ -39,7 +40,7 @@ impl Maintenance for Witness {
     ) -> Result<Response<StatusResponse>, Status> {
         let status = self.status();
         let header = ResponseHeader {
-            cluster_id: self.replica.status().cluster_id.unwrap_or_default(),
+            cluster_id: status.cluster_id.unwrap_or_default(),
             member_id: status.id.0,
             revision: 0,
             raft_term: status.term,

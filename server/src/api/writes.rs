@@ -29,7 +29,7 @@ impl Api {
         command: Kind,
         kib: Option<u32>,
     ) -> Result<(MemoryPermit, CommandResponse), Status> {
-        self.permit(&caller, &command).await?;
+        self.check_permission(&caller, &command).await?;
         self.check_quota(self.reader.cost(&command))?;
         let is_long = self.reader.is_long_command(&command);
         let is_small =
@@ -52,14 +52,18 @@ impl Api {
     }
 
     /// Checks the caller's permissions before any expensive work is done.
-    pub(super) async fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Status> {
+    pub(super) async fn check_permission(
+        &self,
+        caller: &Caller,
+        command: &Kind,
+    ) -> Result<(), Status> {
         // The user name is empty while authentication is disabled.
-        if caller.user.is_empty() || self.reader.permit(caller, command).is_ok() {
+        if caller.user.is_empty() || self.reader.check_permission(caller, command).is_ok() {
             return Ok(());
         }
         // The permission may have just been granted through another member.
         self.node.barrier().await?;
-        self.reader.permit(caller, command).map_err(rejected)
+        self.reader.check_permission(caller, command).map_err(rejected)
     }
 
     /// Proposes a command that is expensive to apply. The next expensive command is delayed for as

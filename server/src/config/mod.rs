@@ -337,7 +337,7 @@ impl Config {
         check_timing(args)?;
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
-        let recorded = recorded::find(args, &data_dir)?;
+        let recorded = recorded::find_member(args, &data_dir)?;
         let (own, mut initial_members) = match &recorded {
             Some(recorded) => args.member.recorded(recorded)?,
             None => args.member.initial_members()?,

@@ -19,35 +19,35 @@ pub(super) struct Recorded {
 
 /// Returns the member that the data directory belongs to, or `None` if the flags describe it. An
 /// unreadable log is reported later, when it is opened.
-pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>, ConfigError> {
-    let former = args.healing.former_member(data_dir);
-    let former = former.map_err(|error| match &error {
+pub(super) fn find_member(
+    args: &ServeArgs,
+    data_dir: &Path,
+) -> Result<Option<Recorded>, ConfigError> {
+    let former = former_member(args, data_dir)?;
+    let flag = &args.member.initial_advertise_peer_urls;
+    let (id, listed) = if let Ok(Some(id)) = member_id(data_dir) {
+        // Reading the log takes time, so avoid it if the flag has the original address.
+        let from_log = || if replica_id(flag) == id { None } else { in_log(data_dir, id) };
+        (id, former.filter(|own| own.id == id).or_else(from_log))
+    } else {
+        let restored = restored_member(data_dir).ok().flatten();
+        let Some(own) = restored.or(former.filter(|own| !is_described(args, own))) else {
+            return Ok(None);
+        };
+        (own.id, Some(own))
+    };
+    let address = listed.filter(|own| !has_moved(own, flag)).map(|own| own.address);
+    Ok(Some(Recorded { id, address }))
+}
+
+/// Returns the member that the member file describes.
+fn former_member(args: &ServeArgs, data_dir: &Path) -> Result<Option<Member>, ConfigError> {
+    args.healing.former_member(data_dir).map_err(|error| match &error {
         StartError::Io { source, .. } => {
             ConfigError::MemberFile { reason: error.to_string(), hint: remedy(source) }
         }
         _ => ConfigError::NoVolume(error.to_string()),
-    })?;
-    let flag = &args.member.initial_advertise_peer_urls;
-    let (id, listed) = match member_id(data_dir).ok().flatten() {
-        Some(id) => {
-            // Reading the log takes time, so avoid it if the flag has the original address.
-            let from_log = || {
-                if replica_id(flag) == id { None } else { in_log(data_dir, id) }
-            };
-            (id, former.filter(|own| own.id == id).or_else(from_log))
-        }
-        None => match restored_member(data_dir)
-            .ok()
-            .flatten()
-            .or(former.filter(|own| !is_described(args, own)))
-        {
-            Some(own) => (own.id, Some(own)),
-            None => return Ok(None),
-        },
-    };
-    let listed = listed.filter(|own| !has_moved(own, flag));
-    let address = listed.map(|own| own.address);
-    Ok(Some(Recorded { id, address }))
+    })
 }
 
 fn in_log(data_dir: &Path, id: ReplicaId) -> Option<Member> {

@@ -18,9 +18,9 @@ const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RETRIES_PER_WARNING: u64 = 60;
 
-/// Scrubs the store once per interval. If corruption is found, the store is marked as failed, which
-/// triggers a repair. A repair takes this member out of service, so it is postponed until
-/// `can_repair` returns `true`.
+/// Scrubs the store once per interval, and whenever a read suspects corruption. If corruption is
+/// found, the store is marked as failed, which triggers a repair. A repair takes this member out of
+/// service, so it is postponed until `can_repair` returns `true`.
 pub(super) async fn run(reader: Reader, interval: Duration, can_repair: impl Fn() -> bool) {
     let error = loop {
         tokio::select! {
@@ -54,12 +54,15 @@ async fn scrub(reader: &Reader) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Runs `work` on a blocking thread, and propagates its panic. Never returns if the runtime shuts
-/// down first.
+/// Runs `work` on a blocking thread, and logs and propagates its panic. Never returns if the
+/// runtime shuts down first.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
         Ok(result) => result,
-        Err(Ok(panic)) => resume_unwind(panic),
+        Err(Ok(panic)) => {
+            tracing::error!("the scrub has panicked, and is disabled until this member restarts");
+            resume_unwind(panic)
+        }
         Err(Err(_canceled)) => pending().await,
     }
 }

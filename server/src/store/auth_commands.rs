@@ -21,9 +21,9 @@ const RESTORED_BUMP: u64 = 1_000_000;
 impl Execution<'_> {
     /// Applies a command that changes users, roles or permissions. `command` must be an auth
     /// command.
-    pub(super) fn manage(&mut self, command: Kind) -> Result<(), Rejection> {
+    pub(super) fn apply_auth(&mut self, command: Kind) -> Result<(), Rejection> {
         let auth = Arc::make_mut(&mut self.state.auth);
-        if !auth.manage(command)? {
+        if !auth.apply(command)? {
             return Ok(());
         }
         let stored = auth.encode_to_vec();
@@ -47,7 +47,7 @@ impl Auth {
 
     /// Applies an auth command and returns whether anything changed. A rejected command changes
     /// nothing.
-    fn manage(&mut self, command: Kind) -> Result<bool, AuthRejection> {
+    fn apply(&mut self, command: Kind) -> Result<bool, AuthRejection> {
         match command {
             Kind::EnableAuth(_) => return self.enable(),
             Kind::DisableAuth(_) if !self.enabled => return Ok(false),
@@ -136,7 +136,7 @@ impl Auth {
 
     fn add_user(&mut self, request: AuthUserAddRequest) -> Result<(), AuthRejection> {
         if request.name.is_empty() {
-            return Err(AuthRejection::NoUser);
+            return Err(AuthRejection::EmptyUserName);
         }
         let by_name = |user: &User| user.name.cmp(&request.name);
         let Err(at) = self.users.binary_search_by(by_name) else {
@@ -155,7 +155,7 @@ impl Auth {
 
     fn add_role(&mut self, name: String) -> Result<(), AuthRejection> {
         if name.is_empty() {
-            return Err(AuthRejection::NoRole);
+            return Err(AuthRejection::EmptyRoleName);
         }
         let Err(at) = self.roles.binary_search_by(|role| role.name.cmp(&name)) else {
             return Err(AuthRejection::RoleExists);
@@ -169,7 +169,7 @@ impl Auth {
         &mut self,
         request: AuthRoleGrantPermissionRequest,
     ) -> Result<(), AuthRejection> {
-        let granted = request.perm.ok_or(AuthRejection::NoPermission)?;
+        let granted = request.perm.ok_or(AuthRejection::MissingPermission)?;
         if granted.key.is_empty() || span(&granted.key, &granted.range_end).is_empty() {
             return Err(AuthRejection::InvalidManagement);
         }

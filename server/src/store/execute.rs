@@ -137,7 +137,7 @@ impl Execution<'_> {
             | Kind::DeleteRole(_)
             | Kind::GrantPermission(_)
             | Kind::RevokePermission(_) => {
-                self.manage(command)?;
+                self.apply_auth(command)?;
                 Ok(CommandResponse::Auth)
             }
             Kind::Attributes(attributes) => {

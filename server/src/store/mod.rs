@@ -279,7 +279,7 @@ impl Store {
         let Command { kind, limits, caller } =
             Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
         let kind = kind.ok_or_else(|| unknown("unrecognized type".into()))?;
-        permissions::permit(&state, &caller.unwrap_or_default(), &kind)?;
+        permissions::check_permission(&state, &caller.unwrap_or_default(), &kind)?;
         execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
     }
 

@@ -33,7 +33,7 @@ pub enum AuthRejection {
     UserExists,
     /// The user name is empty, or the caller is unauthenticated.
     #[error("etcdserver: user name is empty")]
-    NoUser,
+    EmptyUserName,
     /// No user has this name.
     #[error("etcdserver: user name not found")]
     UserNotFound,
@@ -42,7 +42,7 @@ pub enum AuthRejection {
     RoleExists,
     /// The role name is empty.
     #[error("etcdserver: role name is empty")]
-    NoRole,
+    EmptyRoleName,
     /// No role has this name.
     #[error("etcdserver: role name not found")]
     RoleNotFound,
@@ -51,7 +51,7 @@ pub enum AuthRejection {
     RoleNotGranted,
     /// The request does not specify a permission.
     #[error("etcdserver: permission not given")]
-    NoPermission,
+    MissingPermission,
     /// The role doesn't have the permission.
     #[error("etcdserver: permission is not granted to the role")]
     PermissionNotGranted,
@@ -104,7 +104,7 @@ impl Auth {
             return Ok(Permissions::All);
         }
         if caller.user.is_empty() {
-            return Err(AuthRejection::NoUser.into());
+            return Err(AuthRejection::EmptyUserName.into());
         }
         if caller.auth_revision != self.revision {
             return Err(AuthRejection::OldRevision.into());
@@ -248,7 +248,7 @@ impl Permissions<'_> {
 /// # Errors
 ///
 /// Returns an error if the caller lacks a required permission.
-pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Rejection> {
+pub fn check_permission(state: &State, caller: &Caller, command: &Kind) -> Result<(), Rejection> {
     let effective_permissions = || state.auth.effective_permissions(caller);
     match command {
         Kind::Put(request) => effective_permissions()?.put(state, request),
@@ -285,8 +285,8 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the caller lacks a required permission.
-    pub fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Rejection> {
-        permit(&self.shared.read(), caller, command)
+    pub fn check_permission(&self, caller: &Caller, command: &Kind) -> Result<(), Rejection> {
+        check_permission(&self.shared.read(), caller, command)
     }
 
     /// Checks the permissions for a transaction against the local state.

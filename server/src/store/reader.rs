@@ -157,8 +157,8 @@ impl Reader {
         state.bytes + state.leases.bytes()
     }
 
-    /// Returns the number of bytes in use in the file. As in etcd, this is nonzero even for an
-    /// empty store.
+    /// Estimates the number of bytes in use in the file, from the size of the data. As in etcd,
+    /// this is nonzero even for an empty store.
     pub fn used_bytes(&self) -> u64 {
         self.quota_bytes() + TABLES_BYTES
     }
@@ -185,7 +185,7 @@ impl Reader {
     }
 
     /// Returns the latest compaction revision whose records have been removed from the file.
-    pub fn cleaned(&self) -> i64 {
+    pub fn cleaned_revision(&self) -> i64 {
         self.shared.read().cleaned
     }
 
@@ -199,7 +199,7 @@ impl Reader {
             if self.failure().is_some() {
                 return false;
             }
-            if self.cleaned() >= revision {
+            if self.cleaned_revision() >= revision {
                 return true;
             }
             if is_closed || exited.changed().await.is_err() {

@@ -116,7 +116,7 @@ impl Hub {
     /// # Errors
     ///
     /// Returns an error unless the caller may read the entire range.
-    pub fn permit(&self, caller: &Caller, filter: &EventFilter) -> Result<(), Rejection> {
+    pub fn check_permission(&self, caller: &Caller, filter: &EventFilter) -> Result<(), Rejection> {
         let auth = self.reader.auth();
         auth.effective_permissions(caller)?.read(&filter.key, &filter.range_end)
     }

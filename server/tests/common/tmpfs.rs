@@ -1,7 +1,7 @@
 //! A small disk that a test can fill.
 
 use std::fs;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -44,13 +44,20 @@ impl Disk {
             .open(self.ballast())
             .expect("file should be created");
         for bytes in [64 << 10, 4 << 10, 1] {
-            while ballast.write_all(&vec![1; bytes]).is_ok() {}
+            let error = loop {
+                if let Err(error) = ballast.write_all(&vec![1; bytes]) {
+                    break error;
+                }
+            };
+            assert_eq!(error.kind(), ErrorKind::StorageFull, "{error}");
         }
     }
 
     /// Frees the space used by `fill`, if any.
     pub fn empty(&self) {
-        drop(fs::remove_file(self.ballast()));
+        if self.ballast().exists() {
+            fs::remove_file(self.ballast()).expect("file should be removed");
+        }
     }
 
     fn ballast(&self) -> PathBuf {
@@ -68,6 +75,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
+        // A panic could hide the test's own failure, and `umount` prints its errors.
         drop(Command::new("umount").arg("-l").arg(&self.path).status());
     }
 }

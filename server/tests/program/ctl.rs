@@ -13,7 +13,8 @@ pub const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=3
 const ALREADY_DONE: [&str; 3] =
     ["Peer URLs already exists", "member not found", "can only promote a learner member:"];
 
-/// Runs the binary. A client command gets long timeouts, unless `args` contains a timeout.
+/// Runs the binary. With `--endpoints`, it gets long timeouts unless `args` has
+/// `--command-timeout`.
 pub fn ctl(args: &[&str]) -> Output {
     let mut command = Command::new(PROGRAM);
     let has = |flag: &str| args.iter().any(|arg| arg.starts_with(flag));

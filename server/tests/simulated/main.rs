@@ -167,7 +167,7 @@ impl Simulated {
             Err(Rejection::Corrupt) => return applied,
             _ if is_beyond_model => return applied,
             Ok(_) => Outcome::Done,
-            Err(Rejection::Auth(AuthRejection::NoUser | AuthRejection::OldRevision)) => {
+            Err(Rejection::Auth(AuthRejection::EmptyUserName | AuthRejection::OldRevision)) => {
                 Outcome::Unknown
             }
             Err(Rejection::Auth(AuthRejection::Denied)) => Outcome::Denied,

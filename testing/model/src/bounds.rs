@@ -218,7 +218,7 @@ impl Setting {
             Self::Leases => SharedConfig {
                 timing: timing(1, 4),
                 leases: Some(Leases {
-                    longest: Duration::from_nanos(4),
+                    max_duration: Duration::from_nanos(4),
                     drift: Duration::from_nanos(1),
                 }),
             },

@@ -15,45 +15,9 @@ impl World {
     pub(crate) fn start_cluster(&mut self, words: &Words<'_>) {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
         self.syncs_automatically = words.option("sync") == Some("auto");
-        let witnesses = words.option("witnesses").unwrap_or_default();
-        let is_witness = |id: u64| witnesses.split(',').any(|witness| witness == id.to_string());
-        let initial_members = ids.iter().map(|&id| Member {
-            directory_id: Some(first_directory(id).directory_id),
-            witness: is_witness(id),
-            ..Member::voter(id, format!("replica {id}"))
-        });
-        let mut first = SnapshotMeta {
-            membership: Membership::initial(initial_members),
-            ..SnapshotMeta::default()
-        };
-        if words.option("new").is_none() {
-            // The first leader has already appended version 2.
-            first.membership.version = 2;
-        }
-        if let Some(imported) = words.option("imported") {
-            first.advance_to(position(imported));
-        }
+        let first = first_snapshot(&ids, words);
         let leader = words.number("leader");
         for id in ids.iter().copied() {
-            let identity = Identity {
-                cluster: 9,
-                replica: ReplicaId(id),
-                directory_id: first_directory(id).directory_id,
-            };
-            let mut config = Config::new(&identity, 1);
-            let limit = |name| words.number(name).map(|limit| limit as usize);
-            config.max_in_flight_messages = limit("window").unwrap_or(256);
-            config.max_in_flight_bytes =
-                limit("window_bytes").unwrap_or(config.max_in_flight_bytes);
-            config.max_message_bytes = limit("message").unwrap_or(config.max_message_bytes);
-            config.max_cache_bytes = limit("cache").unwrap_or(config.max_cache_bytes);
-            config.max_apply_bytes = limit("apply").unwrap_or(config.max_apply_bytes);
-            config.max_uncommitted_bytes =
-                limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
-            config.witness = is_witness(id);
-            config.leases = words
-                .option("lease")
-                .map(|longest| Leases { longest: time(longest), drift: Duration::ZERO });
             let mut disk = Disk::default();
             if id == ids[0] {
                 disk.base = first.clone();
@@ -61,39 +25,32 @@ impl World {
             disk.enter(&first);
             set_disk(&mut disk, words);
             if leader.is_some() {
-                // The election will increment the term, and the new leader will append an entry.
-                disk.hard_state.current_term -= 1;
-                let own = disk.entries.pop().expect("log should end with the leader's entry");
-                assert_eq!(
-                    own.position.term,
-                    disk.hard_state.current_term + 1,
-                    "the last entry must be from the leader's term"
-                );
-                let committed = disk.hard_state.commit_index;
-                disk.hard_state.commit_index = committed.min(disk.last().index);
+                undo_election(&mut disk);
             }
-            self.hosts.insert(id, Host::new(config, disk));
+            self.hosts.insert(id, Host::new(config(id, words), disk));
             self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
         }
         // A replica that has not restarted cannot have made a lease promise in an earlier run, so
         // it does not have to wait before voting.
         let is_restart = words.option("restarted").is_some();
         let lease = words.option("lease").filter(|_| !is_restart);
-        let promised = lease.map_or(Duration::ZERO, time);
-        let promised = promised.as_nanos() as u64;
+        let promised = lease.map_or(Duration::ZERO, time).as_nanos() as u64;
         for host in self.hosts.values_mut() {
             host.clock += promised;
         }
         if let Some(leader) = leader {
-            self.with_verbosity(Verbosity::Nothing, |world| {
-                world.elect(leader, &ids);
-                world.settle();
-                let host = world.host(leader);
-                host.clock = host.raft().deadline().unwrap().as_nanos();
-                world.step(leader, Input::Wake);
-                world.settle();
-            });
+            self.with_verbosity(Verbosity::Nothing, |world| world.establish(leader, &ids));
         }
+    }
+
+    /// Elects `leader`, and delivers its first heartbeats.
+    fn establish(&mut self, leader: u64, ids: &[u64]) {
+        self.elect(leader, ids);
+        self.settle();
+        let host = self.host(leader);
+        host.clock = host.raft().deadline().unwrap().as_nanos();
+        self.step(leader, Input::Wake);
+        self.settle();
     }
 
     pub(crate) fn set_state(&mut self, words: &Words<'_>) {
@@ -147,6 +104,59 @@ impl World {
             }
         }
     }
+}
+
+fn is_witness(id: u64, words: &Words<'_>) -> bool {
+    let witnesses = words.option("witnesses").unwrap_or_default();
+    witnesses.split(',').any(|witness| witness == id.to_string())
+}
+
+fn first_snapshot(ids: &[u64], words: &Words<'_>) -> SnapshotMeta {
+    let initial_members = ids.iter().map(|&id| Member {
+        directory_id: Some(first_directory(id).directory_id),
+        witness: is_witness(id, words),
+        ..Member::voter(id, format!("replica {id}"))
+    });
+    let mut first = SnapshotMeta {
+        membership: Membership::initial(initial_members),
+        ..SnapshotMeta::default()
+    };
+    if words.option("new").is_none() {
+        // The first leader has already appended version 2.
+        first.membership.version = 2;
+    }
+    if let Some(imported) = words.option("imported") {
+        first.advance_to(position(imported));
+    }
+    first
+}
+
+fn config(id: u64, words: &Words<'_>) -> Config {
+    let directory_id = first_directory(id).directory_id;
+    let identity = Identity { cluster: 9, replica: ReplicaId(id), directory_id };
+    let mut config = Config::new(&identity, 1);
+    let limit = |name| words.number(name).map(|limit| limit as usize);
+    config.max_in_flight_messages = limit("window").unwrap_or(256);
+    config.max_in_flight_bytes = limit("window_bytes").unwrap_or(config.max_in_flight_bytes);
+    config.max_message_bytes = limit("message").unwrap_or(config.max_message_bytes);
+    config.max_cache_bytes = limit("cache").unwrap_or(config.max_cache_bytes);
+    config.max_apply_bytes = limit("apply").unwrap_or(config.max_apply_bytes);
+    config.max_uncommitted_bytes = limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
+    config.witness = is_witness(id, words);
+    let lease = words.option("lease").map(time);
+    config.leases = lease.map(|max_duration| Leases { max_duration, drift: Duration::ZERO });
+    config
+}
+
+/// Removes the last term and its entry, which the election of the leader adds again.
+fn undo_election(disk: &mut Disk) {
+    let own = disk.entries.pop().expect("log should end with the leader's entry");
+    assert_eq!(
+        own.position.term, disk.hard_state.current_term,
+        "the last entry must be from the leader's term"
+    );
+    disk.hard_state.current_term -= 1;
+    disk.hard_state.commit_index = disk.hard_state.commit_index.min(disk.last().index);
 }
 
 fn set_disk(disk: &mut Disk, words: &Words<'_>) {

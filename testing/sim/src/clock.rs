@@ -53,6 +53,6 @@ pub(crate) fn generate_drift(random: &mut Random) -> u64 {
 /// Returns lease settings that are safe for this drift. Two clocks can drift in opposite
 /// directions, so they diverge at up to twice that rate.
 pub(crate) fn leases(drift: u64) -> Leases {
-    let longest = Duration::from_millis(400);
-    Leases { longest, drift: longest * (2 * drift) as u32 / 1_000_000 }
+    let max_duration = Duration::from_millis(400);
+    Leases { max_duration, drift: max_duration * (2 * drift) as u32 / 1_000_000 }
 }

@@ -20,13 +20,13 @@ pub(crate) struct Promise {
 impl Promise {
     /// Assumes the longest promise, because the replica may have made one before it restarted.
     pub(crate) fn at_startup(server: &Server) -> Self {
-        let until = server.now + longest(server);
+        let until = server.now + max_promise(server);
         Self { until }
     }
 
     /// Extends the promise for a reply to the leader, and returns its duration.
     pub(crate) fn extend(&mut self, server: &Server) -> Duration {
-        let duration = longest(server).min(server.config.timing.election);
+        let duration = max_promise(server).min(server.config.timing.election);
         self.until = self.until.max(server.now + duration);
         duration
     }
@@ -53,7 +53,7 @@ impl Lease {
     pub(crate) fn extend(&mut self, server: &Server, sent_at: Instant, promise: Duration) {
         if let Some(Leases { drift, .. }) = server.config.leases {
             // A lease counts from the send time, because the reply may have been delayed.
-            let promised_until = sent_at + promise.min(longest(server));
+            let promised_until = sent_at + promise.min(max_promise(server));
             self.until = self.until.max(promised_until - drift);
         }
     }
@@ -66,7 +66,7 @@ pub(crate) fn is_held(server: &Server, peers: &Peers) -> bool {
 }
 
 /// Returns the longest possible promise, which never exceeds an election timeout.
-fn longest(server: &Server) -> Duration {
+fn max_promise(server: &Server) -> Duration {
     let leases = server.config.leases;
-    leases.map_or(Duration::ZERO, |leases| leases.longest.min(ELECTION_MAX))
+    leases.map_or(Duration::ZERO, |leases| leases.max_duration.min(ELECTION_MAX))
 }

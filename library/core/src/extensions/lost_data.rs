@@ -53,25 +53,30 @@ impl LostData {
     }
 
     /// Records the loss that a request reveals. Returns `false` if the logs have diverged.
-    pub(crate) fn check_request(&mut self, server: &mut Server, request: &AppendEntries) -> bool {
+    pub(crate) fn accept_request(&mut self, server: &mut Server, request: &AppendEntries) -> bool {
         let positions = request.entries.iter().map(|entry| entry.position);
-        let is_consistent = self.check(server, iter::once(request.prev_log).chain(positions));
+        let is_consistent =
+            self.accept_positions(server, iter::once(request.prev_log).chain(positions));
         if is_consistent {
             self.update_lost(server, request.acknowledged, request.leader_commit);
         }
         is_consistent
     }
 
-    /// Returns `false` if a snapshot has diverged from the committed entries.
-    pub(crate) fn check_snapshot(&mut self, server: &mut Server, base: &SnapshotMeta) -> bool {
+    /// Records whether a snapshot has diverged from the committed entries. Returns `false` if so.
+    pub(crate) fn accept_snapshot(&mut self, server: &mut Server, base: &SnapshotMeta) -> bool {
         // If the last committed entry matches, so do all earlier entries (Log Matching, Raft §5.3).
         let at_committed = base.position_at(server.commit_index);
-        self.check(server, iter::once(base.position).chain(at_committed))
+        self.accept_positions(server, iter::once(base.position).chain(at_committed))
     }
 
     /// Records the first of the leader's positions that conflicts with a committed entry, and
     /// returns `true` if there is none.
-    fn check(&mut self, server: &mut Server, mut positions: impl Iterator<Item = LogId>) -> bool {
+    fn accept_positions(
+        &mut self,
+        server: &mut Server,
+        mut positions: impl Iterator<Item = LogId>,
+    ) -> bool {
         let committed = server.log.base_index()..=server.commit_index;
         let conflicts = |position: &LogId| {
             committed.contains(&position.index()) && !server.log.contains(*position)
@@ -127,7 +132,7 @@ impl LostData {
         self.diverged_at.is_some()
     }
 
-    /// Returns the position of the last lost entry, or the start of the log if none was lost.
+    /// Returns the position of the last lost entry, or position zero if none was lost.
     pub(crate) fn lost_up_to(&self) -> LogId {
         self.lost_up_to.unwrap_or_default()
     }

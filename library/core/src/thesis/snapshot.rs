@@ -56,7 +56,7 @@ impl Raft {
         if !base.is_plausible() || base.position.term() > server.current_term {
             return false;
         }
-        if !self.lost_data.check_snapshot(server, base) {
+        if !self.lost_data.accept_snapshot(server, base) {
             self.become_follower(self.server.current_term, None);
             return false;
         }

@@ -262,9 +262,9 @@ fn invalid_timeouts_are_rejected() {
 
 #[test]
 fn promise_after_startup_lasts_at_most_an_hour() {
-    let longest = Duration::MAX;
+    let max_duration = Duration::MAX;
     let drift = Duration::ZERO;
-    let leases = Some(Leases { longest, drift });
+    let leases = Some(Leases { max_duration, drift });
     let mut raft = replica_of(Config { leases, ..config(1) }, &[1], at(1));
     raft.step(at(3_500_000_000_000), Input::Wake);
     assert_eq!(raft.state(), State::Follower);

@@ -1,9 +1,9 @@
 //! Measures how slow a host is as a leader.
 //!
-//! A replica without groups detects a slow leader from its pings. A group pings too rarely for that,
-//! so the hosts compare themselves instead. A host's *latency* is the median round-trip time to its
-//! peers, plus the time of a sync. Each sample uses the fastest sync since the previous sample, so
-//! that outliers don't count.
+//! A replica without groups detects a slow leader from its pings. A group pings too rarely for
+//! that, so the hosts compare themselves instead. A host's *latency* is the median round-trip time
+//! to its peers, plus the time of a sync. Each sample uses the fastest sync since the previous
+//! sample, so that outliers don't count.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -56,8 +56,8 @@ impl Latency {
         recent.filter(|_| self.samples.len() >= MIN_SAMPLES).copied().unwrap_or_default()
     }
 
-    /// Returns the second highest sample, so that a single pause does not count. A host with too few
-    /// samples must not appear to be the fastest.
+    /// Returns the second highest sample, so that a single pause does not count. A host with too
+    /// few samples must not appear to be the fastest.
     pub(super) fn max(&self) -> Duration {
         let mut samples = Vec::from(self.samples.clone());
         samples.sort_unstable();

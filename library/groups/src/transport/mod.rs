@@ -29,8 +29,6 @@ use self::peers::{Failure, Peers, Reason};
 pub(crate) use self::peers::{PeerStatus, TICK};
 use crate::error::Error;
 
-/// The same limit as that of a single replica.
-const MESSAGE_BYTES_MAX: usize = (16 << 20) + (64 << 10);
 /// How long a group counts as unknown after its last ping. A member that does not respond is pinged
 /// about once per second.
 const PING_LIFETIME: Duration = Duration::from_secs(3);
@@ -240,7 +238,7 @@ impl Cluster for Link {
     }
 
     fn max_message_bytes(&self) -> usize {
-        MESSAGE_BYTES_MAX
+        littleraft_core::Message::DEFAULT_BYTES_MAX
     }
 }
 

@@ -9,12 +9,12 @@ use littleraft_core::Message;
 use littleraft_net::{Handler, Reason, Rejection, Side, Tcp};
 
 use super::outbox::FRAME_BYTES;
-use super::{Endpoint, MESSAGE_BYTES_MAX, Network, peers};
+use super::{Endpoint, Network, peers};
 use crate::options::Options;
 
 /// Binds the host's port, and starts to pass frames to `endpoint`.
 pub(crate) fn listen(options: &Options, endpoint: Arc<Endpoint>) -> io::Result<Box<dyn Network>> {
-    let max_frame_bytes = MESSAGE_BYTES_MAX + 2 * FRAME_BYTES;
+    let max_frame_bytes = littleraft_core::Message::DEFAULT_BYTES_MAX + 2 * FRAME_BYTES;
     let limits = littleraft_net::Options { max_frame_bytes, ..Default::default() };
     let address = options.listen.as_ref().unwrap_or(&options.address);
     let listener = Tcp::bind(address, limits).map_err(io::Error::other)?;

@@ -93,19 +93,24 @@ impl JoinSettings {
     pub(crate) fn change_to_record(&self, id: MemberId, stored: &Membership) -> Option<Change> {
         let own = stored.members.first().filter(|_| self.is_alone(id, stored))?;
         let address = if self.address.is_empty() { &own.address } else { &self.address };
-        let token = self.token_hash().unwrap_or(stored.token_hash);
+        let token_hash = self.token_hash().unwrap_or(stored.token_hash);
         // If the settings are still the initial ones, an operator has set the recorded address.
         let is_unchanged =
-            stored.settings_hash == settings_hash(token, &[Member::voter(self.id, address)]);
-        if token == stored.token_hash && (is_unchanged || is_same_address(address, &own.address)) {
+            stored.settings_hash == settings_hash(token_hash, &[Member::voter(self.id, address)]);
+        if token_hash == stored.token_hash
+            && (is_unchanged || is_same_address(address, &own.address))
+        {
             return None;
         }
         // The cluster must block another bootstrap with the new settings. A restored or recovered
         // one keeps its hash, because the abandoned cluster would otherwise stop it as a duplicate.
         let is_initial = stored.settings_hash == settings_hash(stored.token_hash, &stored.members);
-        let hash =
-            if is_initial { settings_hash(token, &self.members) } else { stored.settings_hash };
-        Some(Change::SetSettings(self.id, address.clone(), token, hash))
+        let hash = if is_initial {
+            settings_hash(token_hash, &self.members)
+        } else {
+            stored.settings_hash
+        };
+        Some(Change::SetSettings(self.id, address.clone(), token_hash, hash))
     }
 
     /// Compares the settings with the membership in the data directory `id`, and returns a warning

@@ -25,7 +25,7 @@ pub struct Status {
     /// not when only the indices or the state of the network change.
     pub revision: u64,
     /// The cluster time, which is approximately the `Context::time` of a command proposed now. It
-    /// can differ from the date for a long time after a clock was wrong.
+    /// can differ from the wall clock for a long time after a host's clock was wrong.
     pub time: SystemTime,
     /// The replica's Raft state, such as leader, follower or candidate.
     pub state: State,
@@ -57,7 +57,7 @@ pub struct Status {
     /// remains set after the digests agree again, because wrong results may have been served in
     /// between.
     pub digest_mismatch: Option<DigestMismatch>,
-    /// The latest membership. Until the replica has a cluster, it has the expected members.
+    /// The latest membership. Until the replica has a cluster, this lists the expected members.
     #[serde(serialize_with = "as_value")]
     pub membership: Arc<Membership>,
     #[serde(skip)]
@@ -68,7 +68,8 @@ pub struct Status {
     /// Whether a quorum of the other members was responsive and caught up during the last second or
     /// two, so that the cluster could continue without this replica.
     pub others_form_majority: bool,
-    /// The configured timeouts of this replica.
+    /// The configured timeouts: the cluster-wide ones if they have been set, and otherwise those
+    /// with which this replica was started.
     pub timing: Timing,
     /// The effective election timeout, which exceeds the [configured one](Self::timing) while the
     /// network is slow or elections fail.
@@ -83,8 +84,8 @@ pub struct Status {
     /// The members to which the transport has no connection, each with the last error.
     #[serde(serialize_with = "as_texts")]
     pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
-    /// The members, including this replica, that run at another address than their recorded one,
-    /// each with its actual address. It is updated about once per second.
+    /// The members, including this replica, whose actual address differs from the recorded one,
+    /// each with the actual address. It is updated about once per second.
     pub moved: BTreeMap<ReplicaId, String>,
     /// The most recent error with which a peer rejected this replica or its connection. This
     /// field is set only while this replica has no leader.
@@ -99,8 +100,8 @@ pub struct Status {
     /// succeeds.
     #[serde(serialize_with = "as_text")]
     pub apply_error: Option<ApplyError>,
-    /// The reason why the last snapshot failed. The log keeps growing until a snapshot succeeds.
-    /// A leader also reports a follower that has exceeded
+    /// A problem with snapshots. This is either the reason why the last one failed, in which case
+    /// the log grows until one succeeds, or, on a leader, a follower that has exceeded
     /// [`catch_up_bytes`](crate::config::Config::catch_up_bytes), until it has caught up.
     #[serde(serialize_with = "as_text")]
     pub snapshot_error: Option<Arc<str>>,
@@ -145,7 +146,7 @@ pub struct Follower {
     pub needs_snapshot: bool,
     /// The number of bytes that the follower has stored of that snapshot.
     pub snapshot_bytes: u64,
-    /// Whether the follower lacks entries, and has made no progress for five election timeouts.
+    /// Whether the follower is behind and has made no progress for five election timeouts.
     pub is_stalled: bool,
     /// Whether the follower could become the leader: it is a voter and not a witness, its disk is
     /// not full, and applying is not paused.

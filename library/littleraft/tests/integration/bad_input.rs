@@ -4,7 +4,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
 use littleraft::Builder;
@@ -56,13 +56,8 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
 
     let (sender, warnings) = channel::<String>();
     let cluster = [1, 2, 3].map(|id| {
-        let sender = sender.clone();
-        let initial_member =
-            builder(id, &dir).members(initial_members.clone()).observer(move |event| {
-                if let Event::Warning(text) = event {
-                    let _ = sender.send(text.clone());
-                }
-            });
+        let initial_member = builder(id, &dir).members(initial_members.clone());
+        let initial_member = initial_member.observer(forward_warnings(sender.clone()));
         initial_member.start(Journal::default).expect("replica should start")
     });
     cluster.iter().for_each(await_joined);
@@ -130,11 +125,15 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             &|| joining_reason(join(4, &web_server()), "127.0.0.1:"),
             "no member has replied",
         ),
-        ("connect with another protocol version", &|| greet_as_version(99, first), "version"),
+        (
+            "connect with another protocol version",
+            &|| greet_as_version(99, first),
+            "wire version 99",
+        ),
         (
             "start a second replica in the same directory",
             &|| error(builder(1, &dir).members(initial_members.clone()).listen(&fourth)),
-            "in use",
+            "is in use by another running process",
         ),
         (
             "remove a non-member",
@@ -161,7 +160,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             },
             "check the state before retrying",
         ),
-        ("connect without a certificate", &without_certificate, "TLS"),
+        ("connect without a certificate", &without_certificate, "the same TLS settings"),
     ];
     for (what, attempt, text) in rows {
         let message = attempt();
@@ -204,7 +203,7 @@ fn greet_as_version(version: u16, address: &str) -> String {
     String::from_utf8_lossy(&response).into_owned()
 }
 
-/// Joins a replica that requires TLS, without TLS.
+/// Joins a replica that requires TLS, without TLS, and returns the joiner's warning.
 fn without_certificate() -> String {
     let dir = TempDir::new().unwrap();
     let members = members(2);
@@ -219,9 +218,21 @@ fn without_certificate() -> String {
     wait(replica.read(|_| ())).expect("read should succeed");
     let joiner = test_builder(2).data_dir(dir.path().join("2"));
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
+    let (sender, warnings) = channel::<String>();
+    let joiner = joiner.observer(forward_warnings(sender));
     let joiner = joiner.start(Journal::default).expect("replica should start");
-    let status = await_status(&joiner, |status| status.joining.is_some());
+    let warning =
+        until_some("a warning", || warnings.try_iter().find(|text| text.contains("(last error: ")));
     assert_eq!(replica.status().membership.members.len(), 1);
     stop([replica, joiner]);
-    status.joining.expect("replica should be joining").to_string()
+    warning
+}
+
+fn forward_warnings(sender: Sender<String>) -> impl Fn(&Event) + Send + Sync + 'static {
+    move |event| {
+        if let Event::Warning(text) = event {
+            // The test may have ended.
+            let _ = sender.send(text.clone());
+        }
+    }
 }

@@ -73,7 +73,8 @@ impl Cluster {
     }
 }
 
-/// Waits for a result of a comparison. Comparisons are only repeated while the state changes.
+/// Proposes commands until `result` returns a value, because only a changed state is compared
+/// again.
 fn write_until<T>(through: &Replica<Counter>, mut result: impl FnMut() -> Option<T>) -> T {
     until_some("the digests are compared", || {
         wait(through.propose(())).unwrap();

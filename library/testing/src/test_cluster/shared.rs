@@ -18,8 +18,6 @@ use tokio::time::Instant;
 use super::conditions::Conditions;
 use crate::internal::random::{Random, hash};
 
-/// The same limit as that of the TCP transport.
-const MAX_MESSAGE_BYTES: usize = (16 << 20) + (64 << 10);
 /// The number of events that the report of a failure shows.
 const HISTORY_MAX: usize = 25;
 
@@ -37,7 +35,8 @@ pub(super) struct Shared {
 pub(super) struct State {
     pub(super) random: Random,
     pub(super) conditions: Conditions,
-    /// The panic of a comparison, which the replica would mistake for one of its state machine.
+    /// The first failed check. It is raised later, because the replica would mistake the panic for
+    /// one of its state machine.
     pub(super) failure: Option<Box<dyn Any + Send>>,
     /// A hash of all delivered messages and their times.
     pub(super) trace: u64,
@@ -154,7 +153,7 @@ impl Shared {
         history.push_back(format!("{seconds:>9.3} s  {event}"));
     }
 
-    /// Panics if a comparison has failed.
+    /// Panics if a check has failed.
     pub(super) fn raise_failure(&self) {
         let failure = self.lock().failure.take();
         if let Some(panic) = failure {
@@ -261,7 +260,7 @@ impl Cluster for Transport {
     }
 
     fn max_message_bytes(&self) -> usize {
-        MAX_MESSAGE_BYTES
+        littleraft_core::Message::DEFAULT_BYTES_MAX
     }
 }
 

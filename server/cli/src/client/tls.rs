@@ -86,17 +86,19 @@ impl TlsArgs {
     }
 
     pub(super) fn config(&self) -> Result<ClientConfig, ClientError> {
-        let bad = |error: FileError| ClientError::Usage(error.to_string());
         let builder = ClientConfig::builder_with_provider(provider().into());
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.expect("provider should support the default TLS versions");
-        let builder = match self.verifier().map_err(bad)? {
+        let builder = match self.verifier()? {
             Some(verifier) => builder.dangerous().with_custom_certificate_verifier(verifier),
             None => builder.with_root_certificates(RootCertStore::empty()),
         };
         let mut config = match (&self.cert, &self.key) {
             (Some(cert), Some(path)) => builder
-                .with_client_auth_cert(certificates(cert).map_err(bad)?, key(path).map_err(bad)?)
+                .with_client_auth_cert(
+                    certificates(cert).map_err(unusable)?,
+                    key(path).map_err(unusable)?,
+                )
                 .map_err(|error| {
                     ClientError::Usage(format!("--cert {} and --key: {error}", cert.display()))
                 })?,
@@ -110,20 +112,24 @@ impl TlsArgs {
         Ok(config)
     }
 
-    /// Returns the server certificate verifier, or `None` if no CA certificates are available.
-    fn verifier(&self) -> Result<Option<Arc<dyn ServerCertVerifier>>, FileError> {
+    /// Returns the server certificate verifier, or `None` if the system has no usable CA
+    /// certificates. Endpoints without TLS still work then.
+    fn verifier(&self) -> Result<Option<Arc<dyn ServerCertVerifier>>, ClientError> {
         if self.insecure_skip_tls_verify {
             return Ok(Some(Arc::new(NoVerification(provider()))));
         }
-        let trust = Trust {
-            authorities: match &self.cacert {
-                Some(path) => certificates(path)?,
-                None => rustls_native_certs::load_native_certs().certs,
-            },
-            ..Trust::default()
+        let trusting = |authorities| Trust { authorities, ..Trust::default() }.server_verifier();
+        let Some(path) = &self.cacert else {
+            return Ok(trusting(rustls_native_certs::load_native_certs().certs).ok());
         };
-        Ok(trust.server_verifier().ok())
+        let verifier = trusting(certificates(path).map_err(unusable)?);
+        let describe = |error| ClientError::Usage(format!("--cacert {}: {error}", path.display()));
+        verifier.map(Some).map_err(describe)
     }
+}
+
+fn unusable(error: FileError) -> ClientError {
+    ClientError::Usage(error.to_string())
 }
 
 /// Connects to an `https://` endpoint.
@@ -220,5 +226,27 @@ impl ServerCertVerifier for NoVerification {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_ca_certificate_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.pem");
+        let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        std::fs::write(&path, pem).unwrap();
+        let args = TlsArgs {
+            cacert: Some(path),
+            cert: None,
+            key: None,
+            insecure_skip_tls_verify: false,
+            insecure_transport: true,
+        };
+        let error = args.config().unwrap_err().to_string();
+        assert!(error.contains("ca.pem"), "{error}");
     }
 }

@@ -1,5 +1,5 @@
-//! Requests that change the membership or the timing settings. These requests are safe to retry,
-//! even if an earlier attempt took effect and its response was lost.
+//! Requests about the membership, the leader and the timeouts. Adding and removing a member are
+//! safe to retry, even if an earlier attempt took effect and its response was lost.
 
 use std::time::Duration;
 

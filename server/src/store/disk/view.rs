@@ -77,7 +77,7 @@ impl DiskView {
     }
 }
 
-/// The iterator returned by [`DiskView::records`]. It yields no records after an error.
+/// The iterator returned by [`DiskView::records`]. Callers must stop at the first error.
 pub struct Records<'a> {
     range: Range<'a, (i64, u32), &'static [u8]>,
     last: Revision,

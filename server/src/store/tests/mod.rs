@@ -346,7 +346,7 @@ fn compaction_during_cleanup_is_also_cleaned_up() {
     assert!(is_more, "cleanup should take several steps");
     store.apply(compact(3_500)).unwrap();
     store.inner.flush().unwrap();
-    assert_eq!(store.reader().cleaned(), 3_500);
+    assert_eq!(store.reader().cleaned_revision(), 3_500);
 }
 
 #[test]
@@ -373,7 +373,7 @@ fn compaction_cleanup_resumes_after_a_crash() {
     let before = reader.bytes();
     let hash = reader.hash().unwrap();
     store.inner.flush().unwrap();
-    assert_eq!(reader.cleaned(), 53);
+    assert_eq!(reader.cleaned_revision(), 53);
     assert!(reader.bytes() < before / 20);
     assert_eq!(reader.hash().unwrap(), hash);
     let view = store.inner.shared().disk.view().unwrap();

@@ -121,7 +121,7 @@ fn permissions_are_checked_at_apply_time() {
     let root = Caller { user: "root".into(), auth_revision: store.reader().auth().revision };
     assert_eq!(
         store.apply(put("a", "1")),
-        Err(AuthRejection::NoUser.into()),
+        Err(AuthRejection::EmptyUserName.into()),
         "anonymous write should be rejected"
     );
     assert!(store.apply_for(&root, put("a", "1")).is_ok());

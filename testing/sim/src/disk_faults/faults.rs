@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR};
+use littleraft_testing::internal::disk::{LOG_DIR, SNAPSHOTS_DIR, STATE_DIR};
 
 use super::divergence::diverge;
 use super::volume::{mount, stop_host, take_volume, unmount, wipe_host};
@@ -95,7 +95,7 @@ pub(super) fn apply_disk_fault(
     let is_injected = match fault {
         DiskFault::Corruption => corrupt_file(world, id),
         DiskFault::LostLog => delete(world, id, &[LOG_DIR]),
-        DiskFault::LostState => delete(world, id, &[SNAPSHOTS_DIR, MACHINE_DIR]),
+        DiskFault::LostState => delete(world, id, &[SNAPSHOTS_DIR, STATE_DIR]),
         DiskFault::Diverged => diverge(world, id),
         DiskFault::Swapped => swap_volumes(world, id),
         DiskFault::ForeignState => install_foreign_state(world, id),
@@ -139,7 +139,7 @@ fn corrupt_file(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     // The log of a joining replica has no checkpoint.
     paths.retain(|path| !is_joining || path.extension().is_none_or(|extension| extension != "wal"));
     let path: PathBuf = world.random.pick(&paths);
-    let is_state = path.starts_with(MACHINE_DIR);
+    let is_state = path.starts_with(STATE_DIR);
     let kind = if is_state { Corruption::Bit } else { world.random.pick(&Corruption::ALL) };
     let Some(at) = kind.inject(&host.disk, &path, &mut world.random) else {
         return false;
@@ -159,7 +159,7 @@ fn delete(world: &mut World<'_, impl Simulated>, id: u64, directories: &[&str]) 
     world.hosts[&id].disk.detach(directories);
     let volume = world.volume(id);
     volume.is_corrupt = true;
-    if directories.contains(&MACHINE_DIR) {
+    if directories.contains(&STATE_DIR) {
         volume.has_intact_state = false;
     } else {
         volume.directory_id = None;
@@ -198,7 +198,7 @@ fn install_foreign_state(world: &mut World<'_, impl Simulated>, id: u64) -> bool
         Some(files) => files,
         None => {
             let size = world.initial_members.len() as u64 + world.random.pick(&[0, 0, 1]);
-            run_other_cluster(world, size).hosts[&1].disk.detach(&[MACHINE_DIR])
+            run_other_cluster(world, size).hosts[&1].disk.detach(&[STATE_DIR])
         }
     };
     world.disks().foreign_state = Some(files.clone());
@@ -209,7 +209,7 @@ fn install_foreign_state(world: &mut World<'_, impl Simulated>, id: u64) -> bool
     match world.random.below(3) {
         0 => wipe_host(world, id),
         1 => drop(take_volume(world, id)),
-        _ => drop(world.hosts[&id].disk.detach(&[MACHINE_DIR])),
+        _ => drop(world.hosts[&id].disk.detach(&[STATE_DIR])),
     }
     world.hosts[&id].disk.attach(&files);
     let volume = world.volume(id);

@@ -1,6 +1,6 @@
 //! Corrupts or deletes the files of one replica.
 
-use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, MANIFEST, SNAPSHOTS_DIR};
+use littleraft_testing::internal::disk::{LOG_DIR, MANIFEST, SNAPSHOTS_DIR, STATE_DIR};
 
 use crate::corruption::Corruption;
 use crate::fault::DataLoss;
@@ -71,7 +71,7 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
     }
     world.log_event(format!("{id} loses its state"));
     world.kill(id);
-    world.hosts[&id].disk.detach(&[SNAPSHOTS_DIR, MACHINE_DIR]);
+    world.hosts[&id].disk.detach(&[SNAPSHOTS_DIR, STATE_DIR]);
     world.checks.record_loss(id);
     world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
 }
@@ -81,7 +81,7 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
 pub(crate) fn restart_corrupted(world: &mut World<'_, impl Simulated>) {
     if let Some(DataLoss::Undetected(id, _)) = world.faults.data_loss {
         world.host(id).halt();
-        world.hosts[&id].disk.recover_from_kill();
+        world.hosts[&id].disk.restart_process();
         world.start(id);
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn lose_majority(world: &mut World<'_, impl Simulated>) {
     let max_returning = world.random.below(voters / 2 + 1) as usize;
     for (number, id) in others.enumerate() {
         world.crash(id);
-        world.hosts[&id].disk.recover_from_kill();
+        world.hosts[&id].disk.restart_process();
         if number < max_returning {
             world.restart_later(id);
         } else {
@@ -72,7 +72,7 @@ fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
         world.hosts[&id].disk.cut_power(&mut world.random);
         recovered = try_to_recover(world, id);
     }
-    world.hosts[&id].disk.recover_from_kill();
+    world.hosts[&id].disk.restart_process();
     match recovered {
         Ok(cluster) => {
             world.cluster = cluster;

@@ -31,7 +31,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         let kind = world.random.pick(&kinds);
         world.inject_lasting_fault(*id, kind);
     }
-    // Sometimes restart all replicas, so that none of them starts with a known leader.
+    // Sometimes restart all healthy replicas, so that none of them starts with a known leader.
     let restarts = world.random.chance_permille(400);
     let mut healthy = world.host_ids();
     healthy.retain(|id| !faulty.contains(id));

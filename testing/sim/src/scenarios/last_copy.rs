@@ -155,7 +155,7 @@ fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage
     world.ledger.lock().is_closed = true;
     for id in world.host_ids() {
         world.crash(id);
-        world.hosts[&id].disk.recover_from_kill();
+        world.hosts[&id].disk.restart_process();
     }
     world.network.cut.clear();
     world.queue.cancel(|event| matches!(event, SimEvent::Start(_)));

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use littleraft::raw::{LogId, Stager};
-use littleraft_testing::internal::disk::{MACHINE_DIR, SimDisk};
+use littleraft_testing::internal::disk::{STATE_DIR, SimDisk};
 use littleraft_testing::internal::random::hash;
 use littleraft_wal::Disk;
 
@@ -36,7 +36,7 @@ impl SimStager {
 
     /// Deletes the staged snapshots that a durable state at `index` has made obsolete.
     pub(crate) fn remove_up_to(&self, index: u64) -> io::Result<()> {
-        for name in self.0.list(MACHINE_DIR.as_ref())? {
+        for name in self.0.list(STATE_DIR.as_ref())? {
             let staged = name.split_once('-').and_then(|(at, _)| at.parse::<u64>().ok());
             if staged.is_some_and(|staged| staged <= index) {
                 self.0.remove(&path(&name))?;
@@ -47,5 +47,5 @@ impl SimStager {
 }
 
 fn path(name: &str) -> PathBuf {
-    Path::new(MACHINE_DIR).join(name)
+    Path::new(STATE_DIR).join(name)
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
 use littleraft_core::{Codec, DecodeError, codec};
-use littleraft_testing::internal::disk::{MACHINE_DIR, SimDisk};
+use littleraft_testing::internal::disk::{STATE_DIR, SimDisk};
 use littleraft_testing::internal::random::hash;
 use littleraft_wal::Disk;
 use minicbor::{Decode, Encode};
@@ -51,14 +51,14 @@ impl Stored {
             pending: None,
             exists: false,
         };
-        let path = Path::new(MACHINE_DIR).join("state");
+        let path = Path::new(STATE_DIR).join("state");
         let file = match store.disk.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(store),
             other => other?,
         };
         // After a process crash, the file and its directory entry may exist only in the page cache.
         file.sync_data()?;
-        store.disk.sync_dir(Path::new(MACHINE_DIR))?;
+        store.disk.sync_dir(Path::new(STATE_DIR))?;
         let mut bytes = vec![0; file.length()? as usize];
         file.read_at(&mut bytes, 0)?;
         let corrupted =
@@ -128,7 +128,7 @@ impl Stored {
         self.pending = None;
         let mut state = Vec::new();
         machine.snapshot()?.write_to(&mut state)?;
-        let dir = Path::new(MACHINE_DIR);
+        let dir = Path::new(STATE_DIR);
         let file = self.disk.create(&dir.join("state.tmp"))?;
         let content = Content {
             position: upto,

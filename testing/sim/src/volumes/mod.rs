@@ -5,12 +5,12 @@ pub(crate) mod layout;
 
 use std::collections::BTreeMap;
 
-use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
+use littleraft_testing::internal::disk::{LOG_DIR, STATE_DIR, SimDisk};
 
 use self::layout::Layout;
 
 /// The directories on a volume.
-pub(crate) const DIRECTORIES: [&str; 2] = [LOG_DIR, MACHINE_DIR];
+pub(crate) const DIRECTORIES: [&str; 2] = [LOG_DIR, STATE_DIR];
 
 /// The state of the disk-fault mode.
 pub(crate) struct Disks {

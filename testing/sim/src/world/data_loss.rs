@@ -7,7 +7,7 @@ use std::path::Path;
 
 use littleraft::membership::ReplicaId;
 use littleraft_core::Membership;
-use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR, SimDisk};
+use littleraft_testing::internal::disk::{LOG_DIR, SNAPSHOTS_DIR, STATE_DIR, SimDisk};
 
 use super::World;
 use crate::clock::{MILLI, SECOND};
@@ -70,7 +70,7 @@ impl<M: Simulated> World<'_, M> {
     /// Deletes all files of a replica except the outer member file, and restarts it.
     pub(crate) fn wipe_volume(&mut self, id: u64) {
         self.kill(id);
-        self.hosts[&id].disk.detach(&[LOG_DIR, MACHINE_DIR]);
+        self.hosts[&id].disk.detach(&[LOG_DIR, STATE_DIR]);
         self.lose_directory(id);
         if matches!(self.faults.data_loss, None | Some(DataLoss::Detected(_))) {
             self.faults.data_loss = Some(DataLoss::Repairing(id));

@@ -21,7 +21,7 @@ impl<M: Simulated> World<'_, M> {
             Fault::HungDisk => self.stall(id).disk_hangs = true,
             Fault::Kill => {
                 self.crash(id);
-                self.hosts[&id].disk.recover_from_kill();
+                self.hosts[&id].disk.restart_process();
                 let is_start = |event: &SimEvent| matches!(event, SimEvent::Start(of) if *of == id);
                 self.queue.cancel(is_start);
             }
@@ -37,7 +37,7 @@ impl<M: Simulated> World<'_, M> {
 
     pub(crate) fn kill(&mut self, id: u64) {
         self.crash(id);
-        self.hosts[&id].disk.recover_from_kill();
+        self.hosts[&id].disk.restart_process();
         self.restart_later(id);
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use littleraft::error::{StartError, StopReason};
 use littleraft::internal::{MemberFile, Repairer};
 use littleraft_core::{Member, ReplicaId};
-use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR};
+use littleraft_testing::internal::disk::{LOG_DIR, STATE_DIR};
 
 use super::World;
 use crate::host::Repair;
@@ -104,7 +104,7 @@ impl<M: Simulated> World<'_, M> {
 
     fn state_files(&self, id: u64) -> Vec<PathBuf> {
         let mut paths = self.hosts[&id].disk.paths();
-        paths.retain(|path| path.starts_with(MACHINE_DIR));
+        paths.retain(|path| path.starts_with(STATE_DIR));
         paths
     }
 

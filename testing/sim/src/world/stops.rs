@@ -54,7 +54,7 @@ impl<M: Simulated> World<'_, M> {
             StartError::Stopped(_) if is_requested => {
                 self.reach("graceful shutdown completed");
                 self.log_event(format!("{id} has shut down"));
-                self.hosts[&id].disk.recover_from_kill();
+                self.hosts[&id].disk.restart_process();
                 self.restart_later(id);
             }
             // The reason has already been checked.
@@ -142,7 +142,7 @@ impl<M: Simulated> World<'_, M> {
         if disk.has_lost_power() {
             disk.cut_power(&mut self.random);
         } else {
-            disk.recover_from_kill();
+            disk.restart_process();
         }
     }
 

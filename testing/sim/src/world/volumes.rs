@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use littleraft::error::{StartError, StopReason};
 use littleraft::internal::FatalCause;
 use littleraft_core::MemberId;
-use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR};
+use littleraft_testing::internal::disk::{LOG_DIR, STATE_DIR};
 use littleraft_wal::Disk;
 
 use super::World;
@@ -142,7 +142,7 @@ impl<M: Simulated> World<'_, M> {
         self.disks().last_clusters.insert(id, cluster);
         self.check_volume(id, Some(directory_id), last);
         self.check_not_diverged(id);
-        let has_state = self.has_files(id, MACHINE_DIR);
+        let has_state = self.has_files(id, STATE_DIR);
         let volume = self.volume(id);
         if volume.directory_id != Some(directory_id) {
             volume.directory_id = Some(directory_id);
@@ -159,7 +159,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Checks that an intact log still has its committed entries, and that an intact state exists.
     pub(crate) fn check_volume(&mut self, id: u64, directory_id: Option<u64>, last: u64) {
-        let has_state = self.has_files(id, MACHINE_DIR);
+        let has_state = self.has_files(id, STATE_DIR);
         let volume = self.volume(id).clone();
         let is_same = volume.directory_id == directory_id;
         let stored = volume.stored;

@@ -10,8 +10,10 @@ use super::replica::{MS, Replica, empty_append, from, members};
 /// Returns a replica whose promises last up to two seconds, with a drift bound of 100 ms.
 fn replica() -> Replica {
     Replica::with(members(1), |config, _| {
-        config.leases =
-            Some(Leases { longest: Duration::from_secs(2), drift: Duration::from_millis(100) });
+        config.leases = Some(Leases {
+            max_duration: Duration::from_secs(2),
+            drift: Duration::from_millis(100),
+        });
     })
 }
 

@@ -27,7 +27,7 @@ impl Repairer {
         Ok(CorruptDirectory::read(&*self.disk, &self.dir).map_err(open_failed)?)
     }
 
-    /// Returns the member file, unless it describes another member than `id`, or the cluster from
+    /// Returns the member file, unless it describes a member other than `id`, or the cluster from
     /// before a recovery or a restore.
     ///
     /// # Errors
@@ -172,7 +172,7 @@ impl Repairer {
     }
 }
 
-/// Returns the path at which a state is kept if it is on another file system than the log.
+/// Returns the path at which a state is kept if it is not on the log's file system.
 fn sibling(state: &Path) -> PathBuf {
     let mut name = state.file_name().unwrap_or_default().to_owned();
     name.push(".before-raft-repair");

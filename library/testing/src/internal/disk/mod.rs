@@ -21,7 +21,7 @@ use super::random::{Random, mix};
 /// The unit in which a write is atomic.
 pub const SECTOR_BYTES: usize = 512;
 /// The directory for the state machine's files.
-pub const MACHINE_DIR: &str = "machine";
+pub const STATE_DIR: &str = "machine";
 /// The data directory. It is absolute, so that the path of the outer member file does not depend on
 /// the working directory.
 pub const LOG_DIR: &str = "/replica";
@@ -176,6 +176,7 @@ impl SimDisk {
     /// Removes a file directly, bypassing fault injection. Open handles remain valid.
     pub fn delete(&self, path: &Path) {
         let mut state = self.state();
+        state.commit_moves(usize::MAX);
         state.live.remove(path);
         state.durable.remove(path);
     }
@@ -237,7 +238,8 @@ impl SimDisk {
         mem::take(&mut self.state().has_failed_to_read)
     }
 
-    /// Simulates a power failure and reboot. Only part of the unsynced data survives.
+    /// Simulates a power failure and reboot. Only part of the unsynced data survives, and either
+    /// all or none of the unsynced changes to directories.
     pub fn cut_power(&self, random: &mut Random) {
         let mut state = self.state();
         let state = &mut *state;
@@ -272,7 +274,7 @@ impl SimDisk {
     }
 
     /// Simulates a process crash on a host that keeps running, so all written data survives.
-    pub fn recover_from_kill(&self) {
+    pub fn restart_process(&self) {
         self.state().reset_faults();
     }
 }

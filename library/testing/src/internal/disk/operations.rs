@@ -8,7 +8,7 @@ use std::{io, thread};
 use littleraft::disk::{Disk, DiskFile, DiskLock};
 
 use super::file::File;
-use super::{LOG_DIR, MACHINE_DIR, Move, SimDisk};
+use super::{LOG_DIR, Move, STATE_DIR, SimDisk};
 
 struct SimFile {
     disk: SimDisk,
@@ -33,7 +33,7 @@ impl Drop for SimLock {
 
 impl SimDisk {
     fn file(&self, path: &Path, id: usize) -> SimFile {
-        SimFile { disk: self.clone(), id, can_fail_to_read: !path.starts_with(MACHINE_DIR) }
+        SimFile { disk: self.clone(), id, can_fail_to_read: !path.starts_with(STATE_DIR) }
     }
 }
 
