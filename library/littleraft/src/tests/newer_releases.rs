@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use littleraft_core::join::{JoinOutcome, JoinReply};
 use littleraft_core::message::{AppendEntries, Body};
 use littleraft_core::{
-    Codec, Entry, EntryKind, HardState, Identity, LogId, MemberId, Membership, ReplicaId,
+    Codec, Entry, EntryKind, HardState, Identity, LogId, MemberId, Membership, Message, ReplicaId,
     SnapshotMeta, Write,
 };
 use littleraft_wal::Disk;
 
 use super::fixture::{
-    Node, SECOND, Settings, Store, TestDisk, WorkerEnv, command, empty_append, id,
+    Node, SECOND, Settings, Store, TestDisk, WorkerEnv, command, empty_append, heartbeat, id,
     initial_snapshot_meta, snapshot_at,
 };
 use crate::raw::LibraryState;
@@ -90,15 +91,35 @@ fn start_checks_a_snapshot_that_is_ahead_of_the_log() {
     assert_stopped_without_repair(&node, OUTDATED);
 }
 
-#[test]
-fn outdated_member_does_not_repair_its_data() {
+/// Starts a member whose log is corrupt, and whose member file needs this release.
+fn start_corrupt(release: (u32, u32)) -> Node {
     let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
     let repairer = disk.repairer();
-    let file = MemberFile::new(disk.open_storage(OWN).identity, needing((99, 0)));
+    let file = MemberFile::new(disk.open_storage(OWN).identity, needing(release));
     assert!(repairer.write_member_file(&file).is_empty());
     disk.remove(&repairer.dir.join("manifest")).unwrap();
-    let node = Node::start(0, disk, &Settings::default(), Duration::ZERO);
-    assert_stopped_without_repair(&node, OUTDATED);
+    Node::start(0, disk, &Settings::default(), Duration::ZERO)
+}
+
+#[test]
+fn outdated_member_does_not_repair_its_data() {
+    assert_stopped_without_repair(&start_corrupt((99, 0)), OUTDATED);
+}
+
+#[test]
+fn repair_checks_the_committed_membership_before_it_moves_data() {
+    let mut node = start_corrupt((0, 3));
+    let (_, request) = node.sent.try_recv().unwrap();
+    let mut committed = SnapshotMeta { membership: needing((99, 0)), ..snapshot_at(5, 1) };
+    committed.membership.members[0].directory_id = Some(request.from.directory_id);
+    let outcome = JoinOutcome::Accepted(committed);
+    let reply = JoinReply { address: String::new(), process: request.process, outcome };
+    let body = Body::JoinReply(reply.into());
+    node.deliver(Message { to: request.from, body, ..heartbeat() });
+    let reason = node.status().stopped.expect("replica should have stopped").to_string();
+    assert!(reason.contains(OUTDATED), "{reason}");
+    let names = node.disk.list(&node.disk.repairer().dir).unwrap();
+    assert!(!names.iter().any(|name| name == "corrupt"), "{names:?}");
 }
 
 #[test]

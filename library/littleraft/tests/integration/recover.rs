@@ -9,7 +9,7 @@ use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachi
 use littleraft::{Builder, Replica};
 use littleraft_admin::offline::internal::Cause;
 use littleraft_admin::offline::{Recovery, inspect_cluster, recover_cluster};
-use littleraft_core::{Codec, SnapshotMeta};
+use littleraft_core::{Codec, SnapshotMeta, Write};
 use littleraft_test_support::copy_dir;
 
 use crate::common::durable::{Counter, Disk};
@@ -268,6 +268,28 @@ fn durable_state_machine_resumes_with_new_membership() {
         .expect("library state should start with snapshot metadata");
     let ids: Vec<ReplicaId> = base.membership.voters().collect();
     assert_eq!(ids, [ReplicaId(3)]);
+}
+
+#[test]
+fn survivor_of_a_cluster_that_needs_a_newer_release_is_rejected() {
+    let hosts = Hosts::new();
+    let replica = start_with(&hosts, hosts.initial(1, 1), Journal::default());
+    wait(replica.propose("x".into())).expect("proposal should succeed");
+    stop([replica]);
+    let log = offline_log(RealDisk, hosts.data(1));
+    let restored = log.restored().clone();
+    let mut base = restored.base;
+    base.position = LogId::new(restored.last + 1, restored.hard_state.current_term);
+    base.membership.min_release = Some((99, 0));
+    let write = Write {
+        id: 0,
+        hard_state: restored.hard_state,
+        base: Some(base.into()),
+        entries: [].into(),
+    };
+    log.open().unwrap().append(&[&write]).unwrap();
+    let error = rejection(&hosts.data(1));
+    assert!(error.contains("the cluster needs Little Raft 99.0 or later"), "{error}");
 }
 
 fn rejection(at: &Path) -> String {

@@ -95,8 +95,8 @@ fn stores(is_atomic: bool) -> Test<Store> {
     Test::new(app.compare(|store| store.total))
 }
 
-async fn write_under_random_faults(is_atomic: bool) {
-    let test = stores(is_atomic).seeds(1..=20).run(async |cluster| {
+async fn write_under_random_faults(is_atomic: bool, seeds: u64) {
+    let test = stores(is_atomic).seeds(1..=seeds).run(async |cluster| {
         cluster.inject_faults();
         for _ in 0..100 {
             let _ = cluster.any().await.propose(1).await;
@@ -109,8 +109,9 @@ async fn write_under_random_faults(is_atomic: bool) {
 
 #[tokio::test(start_paused = true)]
 async fn random_faults_find_a_commit_that_is_not_atomic() {
-    assert_fails(write_under_random_faults(false), "the replicas disagree").await;
-    write_under_random_faults(true).await;
+    // Few seeds interrupt a commit between its two writes, and the test ends at the first of them.
+    assert_fails(write_under_random_faults(false, 200), "the replicas disagree").await;
+    write_under_random_faults(true, 20).await;
 }
 
 #[tokio::test(start_paused = true)]

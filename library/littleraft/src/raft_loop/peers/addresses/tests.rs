@@ -153,10 +153,12 @@ fn removed_member_stays_reachable_but_is_not_pinged() {
 }
 
 #[test]
-fn silent_member_is_pinged_once_per_second() {
+fn silent_member_is_pinged_about_once_per_second() {
     let mut network = Network::with(&[(1, "a")]);
     let pings = network.run();
-    assert_eq!(pings.iter().filter(|ping| ping.target == "b").count(), 5);
+    let count = pings.iter().filter(|ping| ping.target == "b").count();
+    // The run takes five seconds, and jitter shortens each interval by up to a fifth.
+    assert!((5..=7).contains(&count), "{count}");
 }
 
 #[test]
