@@ -6,9 +6,9 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use littleraft_admin::{Admin, read_tokens};
 //!
-//! let builder = Replica::builder(1).members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001")]);
+//! let builder = Replica::builder(1).members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")]);
 //! let admin = Admin::new().tokens(read_tokens("admin-token")?);
-//! let replica = admin.serve(builder, "10.0.0.1:9001")?.start(Counter::default)?;
+//! let replica = admin.serve(builder, "127.0.0.1:9001")?.start(Counter::default)?;
 //! # Ok(())
 //! # }
 //! ```

@@ -131,7 +131,7 @@ impl EventMetrics {
 
     pub(crate) fn observe(&self, event: &Event) {
         let (counters, label) = match event {
-            Event::Synced { latency: time, .. } => return self.fsyncs.observe(time.as_secs_f64()),
+            Event::Synced { latency, .. } => return self.fsyncs.observe(latency.as_secs_f64()),
             Event::RoundTrip { time, .. } => return self.round_trips.observe(time.as_secs_f64()),
             Event::SnapshotTaken { .. } => (&self.snapshots, "taken"),
             Event::SnapshotSent { .. } => (&self.snapshots, "sent"),

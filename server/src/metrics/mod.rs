@@ -213,7 +213,7 @@ impl Metrics {
 
     fn on_event(&self, event: &Event) {
         match event {
-            Event::Synced { latency: time, .. } => self.flushes.observe(time.as_secs_f64()),
+            Event::Synced { latency, .. } => self.flushes.observe(latency.as_secs_f64()),
             Event::Sent { to, bytes, .. } => self.peers.get(*to).sent.inc_by(*bytes as u64),
             Event::Received { from, bytes, .. } => {
                 self.peers.get(*from).received.inc_by(*bytes as u64)

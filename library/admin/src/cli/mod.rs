@@ -1,22 +1,24 @@
 //! The subcommands of the command-line tool, which any binary can embed.
 //!
 //! ```no_run
-//! #[derive(clap::Parser)]
+//! # async fn serve() -> Result<(), String> { Ok(()) }
+//! use clap::Parser;
+//!
+//! #[derive(Parser)]
 //! enum Arguments {
-//!     /// Run one replica
+//!     /// Run a replica
 //!     Serve,
 //!     #[command(flatten)]
 //!     Admin(littleraft_admin::cli::Command),
 //! }
 //!
-//! # async fn serve() -> Result<(), Box<dyn std::error::Error>> { Ok(()) }
-//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! match clap::Parser::parse() {
-//!     Arguments::Serve => serve().await?,
-//!     Arguments::Admin(command) => command.run().await?,
+//! #[tokio::main]
+//! async fn main() -> Result<(), String> {
+//!     match Arguments::parse() {
+//!         Arguments::Serve => serve().await,
+//!         Arguments::Admin(command) => command.run().await.map_err(|error| error.to_string()),
+//!     }
 //! }
-//! # Ok(())
-//! # }
 //! ```
 //!
 //! The commands print their results on standard output. `backup` and `restore` also install

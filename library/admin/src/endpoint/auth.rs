@@ -54,7 +54,8 @@ async fn check_token(State(guard): State<Guard>, request: Request, next: Next) -
     }
     let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")];
     let challenge = guard.accepts_password.then_some(challenge);
-    let reason = "missing or invalid admin token; check --admin-token-file";
+    let reason = "missing or invalid admin token; check --admin-token-file, \
+                  or the header `Authorization: Bearer`";
     (StatusCode::UNAUTHORIZED, challenge, reason).into_response()
 }
 

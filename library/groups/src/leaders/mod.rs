@@ -30,7 +30,7 @@ pub(crate) struct Leaders {
 impl Leaders {
     pub(crate) fn observe(&self, group: u64, event: &Event) {
         let leads = match event {
-            Event::Synced { latency: time, .. } => return self.latency.lock().record_sync(*time),
+            Event::Synced { latency, .. } => return self.latency.lock().record_sync(*latency),
             Event::Leadership { state, .. } => *state == State::Leader,
             Event::Repair(repair) if repair.finished_at.is_none() => false,
             Event::Stopped(_) => false,

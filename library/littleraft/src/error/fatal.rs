@@ -186,8 +186,8 @@ pub enum FatalCause {
     /// missing or corrupt, and was not repaired.
     #[error("{0}; {CORRUPTION_HINT}")]
     UnusableState(Arc<str>),
-    /// An earlier run stopped because the state had diverged or the cluster
-    /// was a duplicate, and no operator has intervened since.
+    /// An earlier run stopped because the state had diverged or the cluster was a duplicate, and
+    /// no operator has intervened since.
     #[error("{reason}; to start it anyway, delete {}", marker.display())]
     Blocked {
         /// The reason why the earlier run stopped.

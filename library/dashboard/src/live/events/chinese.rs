@@ -27,7 +27,7 @@ pub fn describe(event: &Event) -> String {
         Event::SnapshotReceived { from, position: at, .. } => {
             format!("从 {from} 收到了状态在 {at} 处的快照")
         }
-        Event::Synced { latency: time, .. } => format!("用了 {time:.1?} 才把日志刷盘"),
+        Event::Synced { latency, .. } => format!("用了 {latency:.1?} 才把日志刷盘"),
         other => other.detail().map_or_else(|| other.to_string(), detail),
     }
 }
