@@ -66,7 +66,7 @@ impl Report {
             applied: status.applied,
             members: status.membership.members.clone(),
             moved: status.moved.clone(),
-            timing: status.membership.timing.unwrap_or(status.timing),
+            timing: status.timing,
             problem: problem(status),
             warning: status.digest_mismatch.map(|mismatch| mismatch.to_string()),
         }

@@ -38,7 +38,8 @@ fn assert_has_everything(server: &mut SeededServer) {
     assert_eq!(roles.unwrap().into_inner().roles, ["reader"]);
 }
 
-fn remove_data(server: &mut SeededServer) {
+/// Kills the server, and removes its data directory and its member file.
+fn replace_host(server: &mut SeededServer) {
     server.0.kill();
     let data = server.data();
     fs::remove_dir_all(&data).unwrap();
@@ -52,12 +53,12 @@ fn remove_data(server: &mut SeededServer) {
 fn data_directories_and_backups_are_readable() {
     for fixture in release_texts("server", fixture) {
         let mut server = SeededServer::running();
-        remove_data(&mut server);
+        replace_host(&mut server);
         let dir = server.0.dir.path().to_owned();
         unpack_files(&fixture, &dir);
         assert_has_everything(&mut server);
 
-        remove_data(&mut server);
+        replace_host(&mut server);
         server.0.set_flag("--name", "default");
         let (code, _, error) = restore(&dir.join("backup").display().to_string(), &server.0);
         assert_eq!(code, Some(0), "{error}");

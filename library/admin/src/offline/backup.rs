@@ -189,7 +189,7 @@ impl Header {
 
 /// Returns the format number in the first line of a backup, unless it is ours.
 fn other_format(header: &[u8]) -> Option<u32> {
-    let (line, _) = header.split_at(header.iter().position(|byte| *byte == b'\n')?);
-    let number = str::from_utf8(line).ok()?.strip_prefix("Little Raft backup, format ")?;
-    number.parse().ok().filter(|_| !header.starts_with(MAGIC))
+    let rest = header.strip_prefix(MAGIC.strip_suffix(b"1\n")?)?;
+    let (number, _) = rest.split_at(rest.iter().position(|byte| *byte == b'\n')?);
+    str::from_utf8(number).ok()?.parse().ok().filter(|_| !header.starts_with(MAGIC))
 }

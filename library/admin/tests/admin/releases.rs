@@ -18,7 +18,8 @@ use crate::fixture::{Hosts, Node, admin, serve, wait};
 use crate::groups::start_hosts;
 use crate::restore::restore;
 
-/// Stores and returns its commands, and counts the timers that `Unit` sets. Like the fixtures, these types must never change.
+/// Stores and returns its commands, and counts the timers that `Unit` sets. Like the fixtures,
+/// these types must never change.
 #[derive(Default, Serialize, Deserialize)]
 struct History {
     commands: Vec<Command>,

@@ -53,6 +53,7 @@ impl FatalError {
             FatalCause::StartFailed { is_invalid_data, .. } => *is_invalid_data,
             FatalCause::Open(error) => matches!(error, StorageError::Corrupt(_)),
             FatalCause::Outdated { .. }
+            | FatalCause::UnknownFormat(_)
             | FatalCause::Storage(_)
             | FatalCause::Machine(_)
             | FatalCause::Command { .. }
@@ -115,6 +116,9 @@ pub enum FatalCause {
         /// The major and minor version of this library.
         own: (u32, u32),
     },
+    /// Data has a valid checksum, but cannot be decoded. A repair must not move it aside.
+    #[error("{0}; use the binary that wrote it")]
+    UnknownFormat(Arc<str>),
     /// Reading or writing the log or a snapshot failed.
     #[error("storage failed: {0}")]
     Storage(Arc<str>),
@@ -214,9 +218,9 @@ impl FatalCause {
     pub(crate) fn unknown_format(kind: &str, position: LogId, cause: impl Display) -> Self {
         let text = format!(
             "the {kind} at {position} has a valid checksum, but a format that this binary cannot \
-             read ({cause}); use the binary that wrote it"
+             read ({cause})"
         );
-        Self::Storage(text.into())
+        Self::UnknownFormat(text.into())
     }
 
     /// Returns the cause for an error of the state machine at startup.

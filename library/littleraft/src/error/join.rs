@@ -43,15 +43,15 @@ pub enum JoinErrorKind {
 impl JoinError {
     /// Returns the category. The message has the details.
     pub fn kind(&self) -> JoinErrorKind {
-        match JoinCause::clone(&self.0) {
+        match &*self.0 {
             JoinCause::Idle => JoinErrorKind::Idle,
-            JoinCause::MissingMembers(ids) => JoinErrorKind::MissingMembers(ids),
-            JoinCause::IncompleteRestore(ids) => JoinErrorKind::IncompleteRestore(ids),
+            JoinCause::MissingMembers(ids) => JoinErrorKind::MissingMembers(ids.clone()),
+            JoinCause::IncompleteRestore(ids) => JoinErrorKind::IncompleteRestore(ids.clone()),
             JoinCause::Rejected { reason, .. } => match reason {
                 JoinRejection::Token => JoinErrorKind::OtherToken,
                 JoinRejection::NotListed => JoinErrorKind::NotListed,
-                JoinRejection::AddressOf(id) => JoinErrorKind::OtherId(id),
-                JoinRejection::OtherAddress(address) => JoinErrorKind::OtherAddress(address),
+                JoinRejection::AddressOf(id) => JoinErrorKind::OtherId(*id),
+                JoinRejection::OtherAddress(other) => JoinErrorKind::OtherAddress(other.clone()),
                 JoinRejection::Witness => JoinErrorKind::OtherRole,
                 _ => JoinErrorKind::Other,
             },

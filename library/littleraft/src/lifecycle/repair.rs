@@ -66,14 +66,14 @@ impl<M: RawStateMachine> Lifecycle<M> {
             Some(admission) => admission,
             None => {
                 let file = repairer.check_repair(id, &old).map_err(abandon)?;
-                check_release(&file.members).map_err(StartError::Stopped)?;
+                check_release(&file.members)?;
                 let backoff = repairer.check_rate(&file, host.unix_time()).map_err(abandon)?;
                 self.resources.status.record_member_stop(corruption.clone());
                 self.rejoin(file, backoff).await?
             }
         };
         self.check_stop()?;
-        check_release(&admission.committed.membership).map_err(StartError::Stopped)?;
+        check_release(&admission.committed.membership)?;
         let file = self.own_member_file().map_err(|error| abandon(error.into()))?;
         let file = file.unwrap_or_else(|| new_member_file(&admission));
         repairer.quarantine(&old, cause, file, host.unix_time()).map_err(abandon)?;
@@ -122,8 +122,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
                     return Ok(());
                 }
                 Ok(false) => {}
-                // The state is from a newer release, so a repair must not move it aside.
-                Err(RepairError::Start(newer @ StartError::Stopped(_))) => return Err(newer),
+                Err(RepairError::Start(error)) if error.is_unknown_format() => return Err(error),
                 Err(error) => tracing::info!(%id, %error, "cannot repair the log locally"),
             }
         }

@@ -147,9 +147,8 @@ pub fn persisted_meta<M: RawStateMachine>(
     let initial = SnapshotMeta { membership: log.membership.clone(), ..SnapshotMeta::default() };
     match M::Kind::last_persisted(machine) {
         Some((position, library)) if position.index > 0 => {
-            let unknown =
-                |error| FatalCause::unknown_format("library state", position, error).into();
-            let contents = library.read().map_err(unknown).map_err(StartError::Stopped)?;
+            let unknown = |error| FatalCause::unknown_format("library state", position, error);
+            let contents = library.read().map_err(unknown)?;
             let (base, sessions) = contents.ok_or_else(|| {
                 let text = "the state machine has no valid library state: checksum mismatch";
                 FatalCause::UnusableState(text.into())

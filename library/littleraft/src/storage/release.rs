@@ -2,17 +2,15 @@
 
 use littleraft_core::{Membership, Restored, SnapshotMeta};
 
-use crate::error::{FatalCause, StopReason, StorageError};
+use crate::error::{FatalCause, StorageError};
 
 /// The major and minor version of this crate.
 const RELEASE: (u32, u32) = (0, 3);
 
 /// Fails if the members must run a newer release.
-pub(crate) fn check_release(membership: &Membership) -> Result<(), StopReason> {
+pub(crate) fn check_release(membership: &Membership) -> Result<(), FatalCause> {
     match membership.min_release {
-        Some(needed) if needed > RELEASE => {
-            Err(FatalCause::Outdated { needed, own: RELEASE }.into())
-        }
+        Some(needed) if needed > RELEASE => Err(FatalCause::Outdated { needed, own: RELEASE }),
         _ => Ok(()),
     }
 }
@@ -32,7 +30,7 @@ pub fn check_stored_release(
     }
     for entry in &log.memberships {
         let unknown =
-            || FatalCause::unknown_format("membership", entry.position, "invalid encoding").into();
+            || FatalCause::unknown_format("membership", entry.position, "invalid encoding");
         let membership = entry.membership().ok_or_else(unknown);
         membership
             .and_then(|membership| check_release(&membership))

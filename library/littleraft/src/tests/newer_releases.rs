@@ -34,17 +34,17 @@ fn membership_entry(payload: Bytes) -> Entry {
     Entry { kind: EntryKind::Membership, ..command(1, payload) }
 }
 
-/// Starts a member whose log has a membership entry with this payload.
-fn start_with_membership(payload: Bytes) -> Node {
+fn start_with_log(base: Option<SnapshotMeta>, entries: Vec<Entry>) -> Node {
     let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
-    let write = Write {
-        id: 0,
-        hard_state: HardState { current_term: 1, ..HardState::default() },
-        base: None,
-        entries: [membership_entry(payload)].into(),
-    };
+    let hard_state = HardState { current_term: 1, ..HardState::default() };
+    let write = Write { id: 0, hard_state, base: base.map(Box::new), entries: entries.into() };
     disk.open_storage(OWN).append(&write).unwrap();
     Node::start(0, disk, &Settings::default(), Duration::ZERO)
+}
+
+/// Starts a member whose log has a membership entry with this payload.
+fn start_with_membership(payload: Bytes) -> Node {
+    start_with_log(None, vec![membership_entry(payload)])
 }
 
 #[track_caller]
@@ -69,13 +69,8 @@ fn start_checks_each_membership_in_the_log() {
 
 #[test]
 fn start_checks_the_base_of_the_log() {
-    let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
     let base = SnapshotMeta { membership: needing((99, 0)), ..snapshot_at(5, 1) };
-    let hard_state = HardState { current_term: 1, ..HardState::default() };
-    let write = Write { id: 0, hard_state, base: Some(base.into()), entries: [].into() };
-    disk.open_storage(OWN).append(&write).unwrap();
-    let node = Node::start(0, disk, &Settings::default(), Duration::ZERO);
-    assert_stopped_without_repair(&node, OUTDATED);
+    assert_stopped_without_repair(&start_with_log(Some(base), Vec::new()), OUTDATED);
 }
 
 #[test]

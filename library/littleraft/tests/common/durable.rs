@@ -102,7 +102,7 @@ impl DurableStateMachine for Counter {
 
     fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
         let record = self.disk.load();
-        Some((record.position, record.library))
+        (record.position.index > 0).then_some((record.position, record.library))
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

@@ -144,7 +144,8 @@ impl DurableStateMachine for Store {
     }
 
     fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
-        Some((self.stored.position, LibraryState(self.stored.library.clone().into())))
+        let library = LibraryState(self.stored.library.clone().into());
+        (self.stored.position.index > 0).then_some((self.stored.position, library))
     }
 
     fn is_empty(&self) -> io::Result<bool> {

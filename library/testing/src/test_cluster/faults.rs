@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::future::select;
 use littleraft::error::StopReason;
 use littleraft::internal::Work;
-use littleraft::membership::Role;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use tokio::sync::watch;
@@ -129,10 +128,9 @@ impl<M: RawStateMachine> TestCluster<M> {
         let statuses: Vec<Status> = statuses.collect();
         let voters = || statuses.iter().filter(|status| status.is_voter);
         let is_settled = |status: &Status| {
-            let members = || status.membership.members.iter();
-            let listed_voters = members().filter(|member| member.role == Role::Voter);
-            members().all(|member| member.next_role == Some(member.role) && !member.is_rejoining)
-                && listed_voters.count() == voters().count()
+            let mut members = status.membership.members.iter();
+            members.all(|member| member.next_role == Some(member.role) && !member.is_rejoining)
+                && status.membership.voters().count() == voters().count()
                 && status.stopped.is_none()
                 && status.membership.members.len() == statuses.len()
                 && status.membership.version == statuses[0].membership.version

@@ -94,8 +94,7 @@ impl Api {
     /// trusted, because someone else may now have access to their disks.
     fn token_key(&self, member: u64) -> Option<Bytes> {
         let key = self.reader.attributes().get(&member)?.token_key.clone()?;
-        let members = self.node.status().membership.members.clone();
-        let is_member = members.iter().any(|listed| listed.id.0 == member);
+        let is_member = self.node.status().membership.member(member).is_some();
         (is_member && key.cluster_id == self.node.cluster_id()).then_some(key.public)
     }
 }
