@@ -211,10 +211,12 @@ fn retention_deletes_files_but_not_a_snapshot() {
     let first = execute(&mut log, append("a", 2, "new")).unwrap();
     assert_eq!(log.read(0).unwrap(), Err(Rejection::Removed { first }));
     assert_eq!(records(&log), ["new"]);
-    assert!(!segment::path(dir.path(), 0).exists());
     let mut written = Vec::new();
     snapshot.write_to(&mut written).unwrap();
     assert_eq!(written, expected.as_bytes());
+    // Windows may defer the removal of a file until it is closed.
+    drop(snapshot);
+    assert!(!segment::path(dir.path(), 0).exists());
 }
 
 #[test]

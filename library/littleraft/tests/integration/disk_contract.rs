@@ -110,19 +110,35 @@ fn missing_file_is_not_found() {
 }
 
 #[test]
-fn handle_follows_its_file_through_a_rename_and_a_removal() {
+fn handle_follows_its_file_through_a_rename() {
     on_each_disk(|disk, dir| {
         let [old, new] = ["old", "new"].map(|name| dir.join(name));
         disk.replace_file(&old, b"moved")?;
         disk.replace_file(&new, b"replaced")?;
-        let [moved, replaced] = [disk.open(&old)?, disk.open(&new)?];
+        let moved = disk.open(&old)?;
         assert!(!moved.is_at(&new)?);
         disk.rename(&old, &new)?;
-        assert!(moved.is_at(&new)? && !moved.is_at(&old)? && !replaced.is_at(&new)?);
+        assert!(moved.is_at(&new)? && !moved.is_at(&old)?);
         assert_eq!(disk.list(dir)?, ["new"]);
-        disk.remove(&new)?;
-        assert!(!moved.is_at(&new)?);
-        assert_eq!([moved.length()?, replaced.length()?], [5, 8]);
+        assert_eq!(moved.length()?, 5);
+        Ok(())
+    });
+}
+
+/// Wine and some file systems on Windows cannot replace an open file, and defer its removal.
+#[cfg(unix)]
+#[test]
+fn handle_keeps_a_file_that_is_replaced_or_removed() {
+    on_each_disk(|disk, dir| {
+        let path = dir.join("file");
+        disk.replace_file(&path, b"earlier")?;
+        let replaced = disk.open(&path)?;
+        disk.replace_file(&path, b"new")?;
+        assert!(!replaced.is_at(&path)?);
+        let removed = disk.open(&path)?;
+        disk.remove(&path)?;
+        assert!(!removed.is_at(&path)?);
+        assert_eq!([replaced.length()?, removed.length()?], [7, 3]);
         Ok(())
     });
 }

@@ -25,12 +25,13 @@ fn failing_at(disk: &FaultyDisk, path: &str) -> FaultyDisk {
 #[test]
 fn failed_lookup_prevents_the_start() {
     let _time = VirtualTime::start();
-    for path in ["/data/lock", "/data/restoring"] {
-        let disk = failing_at(&FaultyDisk::in_memory(), path);
+    for name in ["lock", "restoring"] {
+        let path = Path::new(DIR).join(name).display().to_string();
+        let disk = failing_at(&FaultyDisk::in_memory(), &path);
         let builder = test_builder(1).members([(1, "1")]).data_dir(DIR);
         let error = builder.disk(disk).start(Journal::default).unwrap_err();
         assert!(matches!(error, StartError::Io { .. }), "{error}");
-        assert!(error.to_string().contains(path), "{error}");
+        assert!(error.to_string().contains(&path), "{error}");
     }
 }
 
