@@ -6,9 +6,11 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use littleraft_admin::{Admin, read_tokens};
 //!
-//! let builder = Replica::builder(1).members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")]);
+//! let id = 1; // or 2 or 3, in the other processes
+//! let members = [1, 2, 3].map(|id| (id, format!("127.0.0.1:700{id}")));
+//! let builder = Replica::builder(id).members(members);
 //! let admin = Admin::new().tokens(read_tokens("admin-token")?);
-//! let replica = admin.serve(builder, "127.0.0.1:9001")?.start(Counter::default)?;
+//! let replica = admin.serve(builder, format!("127.0.0.1:900{id}"))?.start(Counter::default)?;
 //! # Ok(())
 //! # }
 //! ```

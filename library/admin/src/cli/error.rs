@@ -19,7 +19,7 @@ pub(super) enum Error {
     NoEndpoints,
     /// No endpoint has returned its status, for these reasons.
     #[error(
-        "cannot reach a replica ({}); check the admin addresses and the credentials",
+        "no replica has returned its status ({}); check the admin addresses and the credentials",
         .0.join(", ")
     )]
     Unreachable(Vec<String>),

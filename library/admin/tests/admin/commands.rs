@@ -161,7 +161,7 @@ fn missing_or_unreachable_endpoint_is_reported() {
     let hosts = Hosts::new();
     hosts.run("status").assert_fails("set --endpoints");
     let outcome = hosts.run("status --endpoints 127.0.0.1:0");
-    outcome.assert_fails("cannot reach a replica (127.0.0.1:0: ");
+    outcome.assert_fails("no replica has returned its status (127.0.0.1:0: ");
 }
 
 #[test]
