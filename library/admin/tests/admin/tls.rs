@@ -161,7 +161,7 @@ fn command_presents_its_certificate_and_verifies_the_replica() {
     };
     assert_contains(&run("member list", "trusted", "trusted").text(), "voter");
     assert_contains(&run("backup file", "trusted", "trusted").text(), "saved");
-    run("member list", "foreign", "trusted").assert_fails("cannot reach");
+    run("member list", "foreign", "trusted").assert_fails("no replica has returned");
     run("member list", "trusted", "foreign").assert_fails("invalid peer certificate");
     let flags =
         "--peer-cert-file trusted --peer-key-file trusted --peer-trusted-ca-file trusted.ca";
