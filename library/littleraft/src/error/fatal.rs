@@ -117,7 +117,7 @@ pub enum FatalCause {
         own: (u32, u32),
     },
     /// Data has a valid checksum, but cannot be decoded. A repair must not move it aside.
-    #[error("{0}; use the binary that wrote it")]
+    #[error("{0}")]
     UnknownFormat(Arc<str>),
     /// Reading or writing the log or a snapshot failed.
     #[error("storage failed: {0}")]
@@ -218,7 +218,7 @@ impl FatalCause {
     pub(crate) fn unknown_format(kind: &str, position: LogId, cause: impl Display) -> Self {
         let text = format!(
             "the {kind} at {position} has a valid checksum, but a format that this binary cannot \
-             read ({cause})"
+             read ({cause}); use the binary that wrote it"
         );
         Self::UnknownFormat(text.into())
     }

@@ -86,19 +86,35 @@ fn start_checks_a_snapshot_that_is_ahead_of_the_log() {
     assert_stopped_without_repair(&node, OUTDATED);
 }
 
-/// Starts a member whose log is corrupt, and whose member file needs this release.
-fn start_corrupt(release: (u32, u32)) -> Node {
-    let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
+/// Corrupts the log, and writes a member file that needs this release.
+fn corrupt_log(disk: &TestDisk, release: (u32, u32)) {
     let repairer = disk.repairer();
     let file = MemberFile::new(disk.open_storage(OWN).identity, needing(release));
     assert!(repairer.write_member_file(&file).is_empty());
     disk.remove(&repairer.dir.join("manifest")).unwrap();
+}
+
+fn start_corrupt(release: (u32, u32)) -> Node {
+    let disk = TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3));
+    corrupt_log(&disk, release);
     Node::start(0, disk, &Settings::default(), Duration::ZERO)
 }
 
 #[test]
 fn outdated_member_does_not_repair_its_data() {
     assert_stopped_without_repair(&start_corrupt((99, 0)), OUTDATED);
+}
+
+#[test]
+fn newer_snapshot_is_kept_even_if_the_log_is_corrupt() {
+    let env = WorkerEnv::with_disk(TestDisk::of_member(OWN, &initial_snapshot_meta(1, 3)));
+    env.save_snapshot(&snapshot_at(5, 1), Vec::new());
+    let disk = env.disk.clone();
+    drop(env);
+    corrupt_log(&disk, (0, 3));
+    disk.make_snapshot_undecodable();
+    let node = Node::start(0, disk, &Settings::default(), Duration::ZERO);
+    assert_stopped_without_repair(&node, UNKNOWN_FORMAT);
 }
 
 #[test]

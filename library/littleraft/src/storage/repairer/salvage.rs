@@ -1,10 +1,10 @@
 //! Repairs a corrupt log without any peer, if the member's own state covers the corruption.
 
 use littleraft_core::{LogId, SnapshotMeta};
-use littleraft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
+use littleraft_wal::{Error as WalError, SnapshotStore, Wal, drop_corrupt_prefix};
 
 use super::{RepairError, Repairer};
-use crate::error::StorageError;
+use crate::error::FatalCause;
 use crate::state_machine::raw::{Kind, RawStateMachine};
 use crate::storage::open_failed;
 use crate::storage::reconcile::persisted_meta;
@@ -18,25 +18,34 @@ impl Repairer {
     ) -> Result<bool, RepairError> {
         let disk = &*self.disk;
         let dir = &self.dir;
-        let Some(own) = Wal::identity(disk, dir).map_err(open_failed)? else {
+        let Some(own) = Wal::identity(disk, dir).map_err(failed)? else {
             return Ok(false);
         };
         let state = match M::Kind::last_persisted(machine) {
             Some(_) => persisted_meta(machine, &SnapshotMeta::default())?.0,
-            None => self.newest_intact_snapshot(own.directory_id)?,
+            None => self.newest_intact_snapshot(own.directory_id).map_err(failed)?,
         };
         // The state of another cluster may end at the same position.
         if !state.membership.contains(own.member_id()) {
             return Ok(false);
         }
-        Ok(drop_corrupt_prefix(disk, dir, own.directory_id, &state).map_err(open_failed)?)
+        drop_corrupt_prefix(disk, dir, own.directory_id, &state).map_err(failed)
     }
 
-    fn newest_intact_snapshot(&self, directory_id: u64) -> Result<SnapshotMeta, StorageError> {
+    fn newest_intact_snapshot(&self, directory_id: u64) -> Result<SnapshotMeta, WalError> {
         let store =
-            SnapshotStore::open(self.disk.clone(), &self.dir.join("snapshots"), directory_id);
-        let newest =
-            store.and_then(|store| store.newest(LogId::default())).map_err(StorageError::fatal)?;
+            SnapshotStore::open(self.disk.clone(), &self.dir.join("snapshots"), directory_id)?;
+        let newest = store.newest(LogId::default())?;
         Ok(newest.snapshot.map(|snapshot| snapshot.base().clone()).unwrap_or_default())
+    }
+}
+
+/// Distinguishes the data of a newer release, which a full repair must not move aside.
+fn failed(error: WalError) -> RepairError {
+    match error {
+        WalError::UnknownFormat { .. } => {
+            RepairError::Start(FatalCause::UnknownFormat(error.to_string().into()).into())
+        }
+        _ => open_failed(error).into(),
     }
 }
