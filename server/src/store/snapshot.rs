@@ -1,9 +1,9 @@
 //! Serializes the entire store as a byte stream, for replicas that lag too far behind.
 //!
-//! A snapshot starts with a magic number, the revision, the compaction revision, the digest and the
-//! length-prefixed registry. The records follow, each consisting of a length, a revision and the
-//! encoded record. The snapshot ends with a zero length and the CRC-32C of all preceding bytes.
-//! Integers are little-endian.
+//! A snapshot starts with a magic number, the format version, the revision, the compaction
+//! revision, the digest and the length-prefixed registry. The records follow, each consisting of a
+//! length, a revision and the encoded record. The snapshot ends with a zero length and the CRC-32C
+//! of all preceding bytes. Integers are little-endian.
 
 use std::io::{self, Read, Write};
 
@@ -15,7 +15,8 @@ use super::record::{Record, Revision};
 use super::registry::Registry;
 use super::state::State;
 
-const MAGIC: &[u8; 8] = b"lr-kv\0\0\x02";
+const MAGIC: &[u8; 7] = b"lr-kv\0\0";
+const VERSION: u8 = 2;
 /// The maximum size of the encoded registry, enough for about ten million leases.
 const REGISTRY_BYTES_MAX: usize = 256 << 20;
 /// The maximum size of a record. It is far above any request limit and only guards against huge
@@ -96,6 +97,7 @@ impl Snapshot for StoreView {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = Checksummed { inner: out, crc: 0 };
         out.write_all(MAGIC)?;
+        out.write_all(&[VERSION])?;
         out.write_all(&self.revision.to_le_bytes())?;
         out.write_all(&self.compacted.to_le_bytes())?;
         out.write_all(&self.digest.to_le_bytes())?;
@@ -183,12 +185,19 @@ impl<'a> SnapshotReader<'a> {
     ///
     /// # Errors
     ///
-    /// Returns an error if the header is unreadable or corrupt.
+    /// Returns an error if the header is unreadable, is corrupt or has another format version.
     pub fn new(snapshot: &'a mut dyn Read) -> io::Result<Self> {
         let mut snapshot = Checksummed { inner: snapshot, crc: 0 };
-        let magic = snapshot.array::<8>()?;
+        let [magic @ .., version] = snapshot.array::<8>()?;
         if &magic != MAGIC {
             return Err(invalid("invalid magic number"));
+        }
+        if version != VERSION {
+            let text = format!(
+                "the snapshot has format version {version}, but this binary reads version \
+                 {VERSION}; use the binary that wrote it"
+            );
+            return Err(io::Error::new(io::ErrorKind::Unsupported, text));
         }
         let checkpoint = Checkpoint {
             revision: i64::from_le_bytes(snapshot.array()?),

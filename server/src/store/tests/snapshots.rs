@@ -88,6 +88,15 @@ fn reads_continue_while_a_snapshot_is_synced() {
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("new", "1")])));
 }
 
+#[test]
+fn snapshot_of_another_version_is_not_reported_as_corrupt() {
+    let mut bytes = snapshot_of(&TestStore::in_memory());
+    // The format version follows the magic number.
+    bytes[7] += 1;
+    let error = TestStore::in_memory().inner.restore(&mut &bytes[..]).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::Unsupported, "{error}");
+}
+
 /// A snapshot must be installed atomically.
 #[test]
 fn crash_during_restore_keeps_the_old_state() {

@@ -82,19 +82,19 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let mut length = [0; 4];
     stream.read_exact(&mut magic)?;
     if magic != MAGIC {
-        return Err(invalid(
-            "the snapshot has another format version; use the binary that wrote it",
-        ));
+        return Err(unsupported("the snapshot has another format version"));
     }
     stream.read_exact(&mut length)?;
     let length = u64::from(u32::from_le_bytes(length));
     let mut sessions = Vec::new();
     stream.take(length).read_to_end(&mut sessions)?;
     Sessions::from_bytes(sessions.into()).map_err(|error| {
-        invalid(&format!(
-            "cannot decode the sessions ({error}); use the binary that wrote the snapshot"
-        ))
+        unsupported(&format!("the snapshot has sessions that cannot be decoded ({error})"))
     })
+}
+
+fn unsupported(text: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("{text}; use the binary that wrote it"))
 }
 
 fn invalid(text: &str) -> io::Error {
@@ -243,13 +243,15 @@ mod tests {
         for at in [0, 8] {
             let mut changed = stream(b"some state");
             changed[at] = 0xf5;
-            let error = read_back(changed.clone()).unwrap_err().to_string();
-            assert!(error.contains("corrupt"), "{error}");
+            let error = read_back(changed.clone()).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+            assert!(error.to_string().contains("corrupt"), "{error}");
 
             let (content, trailer) = changed.split_last_chunk_mut().unwrap();
             *trailer = crc32c::crc32c(content).to_le_bytes();
-            let error = read_back(changed).unwrap_err().to_string();
-            assert!(error.contains("use the binary that wrote"), "{error}");
+            let error = read_back(changed).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+            assert!(error.to_string().contains("use the binary that wrote"), "{error}");
         }
     }
 
