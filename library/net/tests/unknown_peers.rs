@@ -144,11 +144,7 @@ fn invalid_frame_closes_only_its_connection() {
     *flipped.last_mut().unwrap() ^= 1;
     let mut long = frame(&message);
     long[..4].copy_from_slice(&u32::MAX.to_le_bytes());
-    for (bytes, text) in [
-        (flipped, "checksum mismatch"),
-        (long, "exceeds the limit"),
-        (frame(b"rubbish"), "cannot decode message"),
-    ] {
+    for (bytes, text) in [(flipped, "checksum mismatch"), (long, "exceeds the limit")] {
         let hosts = start_hosts();
         let mut stream = connect_and_greet(&hosts.target);
         stream.write_all(&bytes).unwrap();
@@ -156,6 +152,17 @@ fn invalid_frame_closes_only_its_connection() {
         hosts.target.recorder.wait_rejection(text);
         assert_still_works(&hosts);
     }
+}
+
+/// A newer release may send such a message, and closing the connection would lose the next ones.
+#[test]
+fn undecodable_message_is_skipped() {
+    let hosts = start_hosts();
+    let mut stream = connect_and_greet(&hosts.target);
+    let message = read(1, 2, 5);
+    stream.write_all(&[frame(b"unknown"), frame(&message.to_bytes())].concat()).unwrap();
+    hosts.target.recorder.wait_rejection("cannot decode message");
+    assert_eq!(hosts.target.recorder.wait_messages(1), [message]);
 }
 
 #[test]
