@@ -47,7 +47,7 @@ impl Handler for Incoming {
     }
 
     fn rejected(&self, rejection: Rejection) {
-        tracing::warn!(%rejection, "connection rejected");
+        tracing::warn!(%rejection, "connection or message rejected");
         let Rejection { side, address, reason, .. } = rejection;
         if side == Side::Dialing
             && matches!(reason, Reason::ByPeer(_) | Reason::VersionMismatch { .. })
