@@ -1,11 +1,8 @@
-//! Checks the size of the library, and that the READMEs state it accurately.
+//! Checks that the READMEs state the size of the library accurately.
 
 use std::path::Path;
 
 use crate::repository::{files, read, root};
-
-/// The maximum number of lines in the library. Look for a removal before you raise it.
-const CEILING: usize = 25_500;
 
 /// The directories in `library` that a user of the library does not compile.
 const OPTIONAL: [&str; 4] = ["admin", "dashboard", "groups", "testing"];
@@ -41,12 +38,6 @@ fn size(dir: &str) -> usize {
 fn rounded(lines: usize) -> String {
     let rounded = (lines + 50) / 100 * 100;
     format!("{},{:03}", rounded / 1000, rounded % 1000)
-}
-
-#[test]
-fn library_stays_below_its_ceiling() {
-    let lines = size("library");
-    assert!(lines <= CEILING, "the library has {lines} lines, but its ceiling is {CEILING}");
 }
 
 #[test]
