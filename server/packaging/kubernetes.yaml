@@ -70,7 +70,7 @@ spec:
             matchLabels: {app: little-raft}
       containers:
         - name: little-raft
-          image: little-raft:0.3.0
+          image: little-raft:0.4.0
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -5,7 +5,7 @@ use littleraft_core::{Membership, Restored, SnapshotMeta};
 use crate::error::{FatalCause, StorageError};
 
 /// The major and minor version of this crate.
-const RELEASE: (u32, u32) = (0, 3);
+const RELEASE: (u32, u32) = (0, 4);
 
 /// Fails if the members must run a newer release.
 pub(crate) fn check_release(membership: &Membership) -> Result<(), FatalCause> {
