@@ -191,6 +191,9 @@ pub enum Change {
     /// [settings hash](crate::Membership::settings_hash).
     #[n(9)]
     SetSettings(#[n(0)] ReplicaId, #[n(1)] String, #[n(2)] u64, #[n(3)] u64),
+    /// Raises the [lowest release](crate::Membership::min_release) that a member may run.
+    #[n(10)]
+    RaiseMinRelease(#[n(0)] (u32, u32)),
 }
 
 /// The state that a replica loads from storage at startup.

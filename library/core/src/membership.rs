@@ -147,6 +147,9 @@ impl Membership {
                 self.member_mut(*id)?.address.clone_from(address);
                 (self.token_hash, self.settings_hash) = (*token_hash, *settings_hash);
             }
+            Change::RaiseMinRelease(release) => {
+                self.min_release = self.min_release.max(Some(*release));
+            }
         }
         Ok(())
     }

@@ -63,5 +63,7 @@ pub use real_disk::RealDisk;
 pub use snapshot::{NewestSnapshot, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use wal::{Appended, Options, Wal};
 
-/// The format version of all files. Directories with a different version are rejected.
+/// The format version of the records that are written.
 pub(crate) const FORMAT_VERSION: u32 = 13;
+/// The versions that are read, whose records have the same layout. Any other is rejected.
+pub(crate) const READABLE_VERSIONS: [u32; 2] = [FORMAT_VERSION, 12];

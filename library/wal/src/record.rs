@@ -13,11 +13,13 @@ use std::path::Path;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError};
 
-use crate::FORMAT_VERSION;
 use crate::error::{Corruption, Error};
+use crate::{FORMAT_VERSION, READABLE_VERSIONS};
 
 /// The size of the fields before the value.
 const PREFIX_BYTES: usize = 20;
+/// The offset of the version.
+const VERSION_AT: usize = 8;
 /// The offset of the first byte after the checksum.
 const CHECKED_FROM: usize = 16;
 
@@ -61,7 +63,7 @@ pub(crate) trait Record: Codec {
 
         let length = (record.len() - PREFIX_BYTES) as u32;
         (&mut record[CHECKED_FROM..]).put_u32_le(length);
-        let checksum = versioned_checksum(&record[CHECKED_FROM..]);
+        let checksum = versioned_checksum(FORMAT_VERSION, &record[CHECKED_FROM..]);
         let mut prefix = &mut record[..CHECKED_FROM];
         prefix.put_slice(Self::KIND);
         prefix.put_u32_le(FORMAT_VERSION);
@@ -84,23 +86,30 @@ pub(crate) trait Record: Codec {
         let checksum = rest.get_u32_le();
         let length = rest.get_u32_le();
         let value = rest.get(..length as usize);
-        let expected =
-            value.map(|value| versioned_checksum(&bytes[CHECKED_FROM..PREFIX_BYTES + value.len()]));
-        // Another version may have another layout. If the checksum is valid for this version,
+        let checked = value.map(|value| &bytes[CHECKED_FROM..PREFIX_BYTES + value.len()]);
+        let checksummed_version = READABLE_VERSIONS.into_iter().find(|version| {
+            checked.is_some_and(|bytes| versioned_checksum(*version, bytes) == checksum)
+        });
+        // Another version may have another layout. If the checksum is valid for a readable version,
         // however, the version field is corrupt.
-        if version != FORMAT_VERSION && expected != Some(checksum) {
+        if !READABLE_VERSIONS.contains(&version) && checksummed_version.is_none() {
             return Err(InvalidRecord::Version(version));
         }
         let value = value.ok_or(InvalidRecord::Length)?;
-        if version != FORMAT_VERSION || expected != Some(checksum) {
+        if checksummed_version != Some(version) {
             return Err(InvalidRecord::Checksum);
         }
         Ok(Self::decode(&mut Bytes::copy_from_slice(value))?)
     }
 }
 
-fn versioned_checksum(bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&FORMAT_VERSION.to_le_bytes()), bytes)
+/// Returns whether the record at the start of `bytes` has format 12. It verifies nothing.
+pub(crate) fn has_format_12(bytes: &[u8]) -> bool {
+    bytes.get(VERSION_AT..).is_some_and(|rest| rest.starts_with(&12u32.to_le_bytes()))
+}
+
+fn versioned_checksum(version: u32, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&version.to_le_bytes()), bytes)
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use crate::error::{FatalCause, StorageError};
 
 /// The major and minor version of this crate.
 const RELEASE: (u32, u32) = (0, 4);
+/// The first release that applies entries of format 12 correctly.
+pub(crate) const FORMAT_12_RELEASE: (u32, u32) = (0, 4);
 
 /// Fails if the members must run a newer release.
 pub(crate) fn check_release(membership: &Membership) -> Result<(), FatalCause> {

@@ -9,7 +9,7 @@ use super::Torn;
 use super::verdict::{Evidence, Header, Location, Verdict};
 use crate::error::{Error, unless_corrupt};
 use crate::fs::IoError;
-use crate::record::Record;
+use crate::record::{Record, has_format_12};
 use crate::segment::{ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment};
 
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -21,6 +21,7 @@ pub(super) struct Batch {
     pub(super) offset: u64,
     pub(super) identity: Identity,
     pub(super) body: Bytes,
+    pub(super) has_format_12: bool,
 }
 
 impl Batch {
@@ -129,7 +130,9 @@ impl<'a> Batches<'a> {
     /// chain.
     fn read_batch(&mut self) -> Result<Option<Batch>, Error> {
         let file = self.window.segment.file.path();
-        let header = BatchHeader::read(self.window.header_at(self.offset)?, file, self.offset);
+        let record = self.window.header_at(self.offset)?;
+        let has_format_12 = has_format_12(record);
+        let header = BatchHeader::read(record, file, self.offset);
         let is_next = |header: &BatchHeader| self.owner.owns(header) && header.chain == self.chain;
         let Some(header) = unless_corrupt(header)?.filter(is_next) else {
             return Ok(None);
@@ -144,6 +147,7 @@ impl<'a> Batches<'a> {
             offset: self.offset,
             identity: header.identity,
             body: Bytes::copy_from_slice(body),
+            has_format_12,
         };
         self.chain = chain;
         self.offset = batch.written_range().end;

@@ -223,9 +223,12 @@ impl Scan {
         let mut last_batch = None;
         for batch in &mut batches {
             let batch = batch?;
-            let body = decode_body(batch.body.clone()).map_err(|error| {
+            let mut body = decode_body(batch.body.clone()).map_err(|error| {
                 InvalidRecord::Value(error).at(segment.file.path(), batch.offset)
             })?;
+            if batch.has_format_12 {
+                body.mark_format_12();
+            }
             self.replay(&batch, body, segment.number, is_oldest)
                 .map_err(|reason| segment.corruption(batch.offset, reason))?;
             last_batch = Some(batch);
