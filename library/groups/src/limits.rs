@@ -65,6 +65,7 @@ pub(crate) fn shared_limits(options: &Options) -> Arc<SharedLimits> {
                 semaphores.entry(recipient).or_insert_with(|| Semaphore::new(count).into());
             permits.acquire_arc().map(|permit| Box::new(permit) as SnapshotPermit).boxed()
         }),
+        unsaved: Arc::default(),
     })
 }
 

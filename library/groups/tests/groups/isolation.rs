@@ -95,6 +95,30 @@ async fn host_saves_few_snapshots_at_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn groups_share_the_rate_of_snapshots_after_a_change() {
+    const GROUPS: u64 = 300;
+    let test = test(GROUPS).replicas(1);
+    test.run(async |cluster| {
+        let events = record_events(&cluster, 1);
+        let saved = || {
+            let events = events.lock();
+            events.iter().filter(|(_, event)| matches!(event, Event::SnapshotTaken { .. })).count()
+        };
+        write_all(&cluster, 1, "change").await;
+        sleep(10 * SECOND).await;
+        assert!((180..=220).contains(&saved()), "{} snapshots", saved());
+        sleep(6 * SECOND).await;
+        assert_eq!(saved(), GROUPS as usize);
+
+        // The groups that have been saved no longer delay the others.
+        cluster.groups(1).get(0).unwrap().propose("change".into()).await.unwrap();
+        sleep(6 * SECOND).await;
+        assert_eq!(saved(), GROUPS as usize + 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn host_sends_few_snapshots_at_a_time() {
     let test = test(10);
     test.run(async |cluster| {

@@ -21,6 +21,8 @@ pub struct SharedLimits {
     /// Waits until a snapshot may be sent to this replica or, with `None`, be saved.
     pub snapshot_permit:
         Box<dyn Fn(Option<ReplicaId>) -> BoxFuture<'static, SnapshotPermit> + Send + Sync>,
+    /// Each replica holds a clone while it has unsaved changes, so that they can share a budget.
+    pub unsaved: Arc<()>,
 }
 littleraft_core::impl_debug!(SharedLimits { requests, messages });
 

@@ -37,11 +37,23 @@ impl Cancellation {
     /// Wraps a writer or a snapshot, so that it fails after cancellation.
     pub(crate) fn wrap<T>(&self, inner: T) -> Cancellable<T> {
         let cancellation = self.clone();
-        Cancellable { inner, cancellation }
+        Cancellable::new(inner, move || cancellation.is_cancelled())
+    }
+}
+
+/// A writer or a snapshot that fails once a condition holds.
+pub(crate) struct Cancellable<T> {
+    inner: T,
+    is_cancelled: Arc<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl<T> Cancellable<T> {
+    pub(crate) fn new(inner: T, is_cancelled: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { inner, is_cancelled: Arc::new(is_cancelled) }
     }
 
     fn check(&self) -> io::Result<()> {
-        if self.is_cancelled() {
+        if (self.is_cancelled)() {
             // `Interrupted` would make `write_all` retry.
             Err(io::Error::new(ErrorKind::ConnectionAborted, "the replica is stopping"))
         } else {
@@ -50,26 +62,21 @@ impl Cancellation {
     }
 }
 
-/// The result of [`Cancellation::wrap`].
-pub(crate) struct Cancellable<T> {
-    inner: T,
-    cancellation: Cancellation,
-}
-
 impl<W: Write> Write for Cancellable<W> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.cancellation.check()?;
+        self.check()?;
         self.inner.write(data)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.cancellation.check()?;
+        self.check()?;
         self.inner.flush()
     }
 }
 
 impl<S: Snapshot> Snapshot for Cancellable<S> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        self.inner.write_to(&mut self.cancellation.wrap(out))
+        self.inner
+            .write_to(&mut Cancellable { inner: out, is_cancelled: self.is_cancelled.clone() })
     }
 }

@@ -26,6 +26,7 @@ mod failed_lookups;
 mod failures;
 mod files;
 mod format_compatibility;
+mod history;
 mod idle;
 mod import;
 mod initial_state;

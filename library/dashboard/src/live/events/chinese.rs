@@ -19,7 +19,6 @@ pub fn describe(event: &Event) -> String {
             let members: Vec<String> = membership.members.iter().map(member).collect();
             format!("得知组的成员现在是：{}", members.join("、"))
         }
-        Event::SnapshotTaken { position: at, .. } => format!("保存了状态在 {at} 处的快照"),
         Event::SendingSnapshot { to, position: at, .. } => {
             format!("正在向 {to} 发送状态在 {at} 处的快照")
         }

@@ -71,7 +71,6 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::Leadership { .. } | Event::ElectionStarted { .. } => Kind::Election,
         Event::Members(_) => Kind::Members,
         Event::SendingSnapshot { .. }
-        | Event::SnapshotTaken { .. }
         | Event::SnapshotSent { .. }
         | Event::SnapshotReceived { .. } => Kind::Data,
         Event::Repair(repair) if repair.finished_at.is_none() => Kind::Trouble,

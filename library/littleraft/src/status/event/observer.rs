@@ -69,6 +69,8 @@ fn level(event: &Event) -> Option<Level> {
         Event::Stopped(StopReason::Requested) => None,
         Event::Stopped(StopReason::Failed(_)) => Some(Level::ERROR),
         Event::Repair(_) | Event::Warning(_) => Some(Level::WARN),
+        // A small state is saved every few seconds.
+        Event::SnapshotTaken { .. } => Some(Level::DEBUG),
         // A partitioned replica campaigns repeatedly.
         Event::ElectionStarted { cause: Campaign::Silence(None, _) } => Some(Level::DEBUG),
         Event::Other(Diagnostic(Detail::Raft(event))) => raft_level(event),
