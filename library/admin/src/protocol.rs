@@ -52,6 +52,8 @@ pub(crate) struct Report {
     /// The last digest mismatch. It is not a `problem`, because an upgrade that changes the digest
     /// causes mismatches until all replicas have been restarted.
     pub warning: Option<String>,
+    /// The state machine version of the cluster. Release 0.3.0 omits it.
+    pub state_machine_version: Option<u32>,
 }
 
 impl Report {
@@ -69,6 +71,7 @@ impl Report {
             timing: status.timing,
             problem: problem(status),
             warning: status.digest_mismatch.map(|mismatch| mismatch.to_string()),
+            state_machine_version: Some(status.membership.state_machine_version),
         }
     }
 }
@@ -89,6 +92,8 @@ pub(crate) struct HostReport {
     pub unhealthy: Vec<(u64, String)>,
     /// The first few groups with a digest mismatch, each with its [warning](Report::warning).
     pub warnings: Vec<(u64, String)>,
+    /// The state machine version of the host's binary. Release 0.3.0 omits it.
+    pub state_machine_version: Option<u32>,
 }
 
 /// Where to find a host.

@@ -79,7 +79,7 @@ pub(crate) fn read_barrier<M: RawStateMachine>(
 }
 
 /// Retries a read until it succeeds and the replica has its role, for at most two seconds. Fails at
-/// once if the replica is starting, waiting for its peers or shutting down.
+/// once if the replica is starting, waiting for its peers, paused or shutting down.
 pub(crate) async fn probe_readiness<M: RawStateMachine>(
     replica: &Replica<M>,
 ) -> Result<(), NotReady> {
@@ -88,6 +88,10 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
     }
     let deadline = Instant::now() + TIMEOUT;
     loop {
+        // The error is omitted, because it may quote the application's data.
+        if replica.status().apply_error.is_some() {
+            return Err(NotReady("an error has paused the state machine; see `status`".into()));
+        }
         let reason = match timeout_at(deadline, read_barrier(replica)).await {
             // The role is checked after the read, because a lagging replica has an old membership.
             Ok(Ok(())) => match check_role(&replica.status()) {

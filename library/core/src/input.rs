@@ -187,13 +187,16 @@ pub enum Change {
     /// Changes a member's admin port.
     #[n(8)]
     SetAdminPort(#[n(0)] ReplicaId, #[n(1)] u16),
-    /// Sets the address of the only member, the [token hash](crate::Membership::token_hash) and the
+    /// Sets the address of the sole initial member, the [token hash](crate::Membership::token_hash) and the
     /// [settings hash](crate::Membership::settings_hash).
     #[n(9)]
     SetSettings(#[n(0)] ReplicaId, #[n(1)] String, #[n(2)] u64, #[n(3)] u64),
     /// Raises the [lowest release](crate::Membership::min_release) that a member may run.
     #[n(10)]
     RaiseMinRelease(#[n(0)] (u32, u32)),
+    /// Raises the [state machine version](crate::Membership::state_machine_version).
+    #[n(11)]
+    RaiseVersion(#[n(0)] u32),
 }
 
 /// The state that a replica loads from storage at startup.

@@ -60,6 +60,9 @@ pub enum JoinOutcome {
         /// Identifies the backup or import that it expects the cluster to start with.
         #[n(1)]
         initial_state: Option<u64>,
+        /// The state machine version of its binary.
+        #[n(2)]
+        state_machine_version: Option<u32>,
     },
     /// The requester is not a member yet.
     #[n(2)]

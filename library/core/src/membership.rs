@@ -34,6 +34,11 @@ impl Membership {
         self.members.iter().find(|member| member.id == id)
     }
 
+    /// Returns the [state machine version](Self::state_machine_version), or zero if it has none.
+    pub fn version_of_state_machine(&self) -> u32 {
+        self.state_machine_version.unwrap_or(0)
+    }
+
     /// Returns whether `id` is a voter in its current or next role.
     pub fn is_voter(&self, id: ReplicaId) -> bool {
         self.voters().any(|voter| voter == id)
@@ -149,6 +154,9 @@ impl Membership {
             }
             Change::RaiseMinRelease(release) => {
                 self.min_release = self.min_release.max(Some(*release));
+            }
+            Change::RaiseVersion(version) => {
+                self.state_machine_version = self.state_machine_version.max(Some(*version));
             }
         }
         Ok(())

@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft::error::StartError;
+use littleraft::error::{MembersError, StartError};
+use littleraft::internal::{Failure, RequestError};
 
 /// The reason why an operation of [`Groups`](crate::Groups) has failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -46,6 +47,25 @@ pub enum Error {
         /// The reason.
         source: StartError,
     },
+    /// An upgrade cannot be finished, because other hosts have an older binary or do not respond.
+    #[error(
+        "cannot finish the upgrade, because these hosts have an older binary or do not respond: \
+         {hosts:?}; nothing was changed"
+    )]
+    #[non_exhaustive]
+    NotUpgraded {
+        /// The ids of those hosts.
+        hosts: Vec<u64>,
+    },
+    /// The upgrade of a group cannot be finished. The other groups are not affected.
+    #[error("cannot finish the upgrade of group {group}: {source}")]
+    #[non_exhaustive]
+    Upgrade {
+        /// The group.
+        group: u64,
+        /// The reason.
+        source: MembersError,
+    },
     /// Another process uses the directory.
     #[error("{} is locked by another process", .0.display())]
     Locked(PathBuf),
@@ -61,6 +81,13 @@ pub enum Error {
     /// The host is stopping, or has stopped.
     #[error("the host has stopped")]
     Stopped,
+}
+
+#[doc(hidden)]
+impl RequestError for Error {
+    fn from_failure(_: Failure) -> Self {
+        Self::Stopped
+    }
 }
 
 impl Error {

@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::options::Options;
 use crate::runtime::Runtime;
 use crate::transport::{Endpoint, Link, Network, Report, tcp};
+use crate::upgrade::finish_upgrade;
 
 type Start<M> = Box<dyn Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync>;
 type Listeners = Arc<RwLock<Vec<Box<dyn Fn(u64, &Event) + Send + Sync>>>>;
@@ -246,6 +247,25 @@ impl<M: RawStateMachine> Groups<M> {
     /// Ends a [drain](Self::drain), so that this host receives its share of the leaders again.
     pub fn resume(&self) {
         self.handle.node.is_draining.store(false, Ordering::Relaxed);
+    }
+
+    /// [Finishes the upgrade](Replica::finish_upgrade) of every group that exists on this host. Call
+    /// it once all hosts run the new binary, and on each host unless this one has all groups. It
+    /// blocks on the disk to list the groups.
+    ///
+    /// # Errors
+    /// Returns [`Error::NotUpgraded`] without any effect if another host has an older binary or does
+    /// not respond. Otherwise, returns the error of the first group that has failed or is not open,
+    /// and upgrades the others nevertheless. It is safe to retry.
+    pub fn finish_upgrade(&self) -> Pending<(), Error> {
+        let node = self.handle.node.clone();
+        let groups = self.list();
+        let outcome = Latch::new();
+        let pending = outcome.wait();
+        let task = async move { finish_upgrade(&node, groups?).await };
+        // If the host has stopped, dropping the task fails the request.
+        drop(self.handle.node.spawn(async move { outcome.set(task.await) }));
+        pending
     }
 
     /// Calls `listener` for each event of each group, like [`Builder::observer`]. It must neither

@@ -67,6 +67,7 @@ mod node;
 mod options;
 mod runtime;
 mod transport;
+mod upgrade;
 
 pub use self::error::Error;
 pub use self::groups::{Groups, HostStatus};

@@ -96,6 +96,7 @@ impl<M: RawStateMachine> Node<M> {
         Report {
             is_draining: self.is_draining.load(Ordering::Relaxed) || self.check_running().is_err(),
             admin_port: *self.admin_port.lock(),
+            version: Some(M::VERSION),
             ..self.leaders.report()
         }
     }

@@ -14,8 +14,8 @@ use crate::announce::with_port;
 use crate::http::{Http, lost};
 use crate::protocol::{HostAddress, HostReport, RESPONSE_TIMEOUT};
 
-/// The peer address of each host by id, with its report or the reason why there is none.
-type Reports = BTreeMap<u64, (String, Result<HostReport, String>)>;
+/// The peer address of each host by id, with its endpoint or the reason why it is unreachable.
+type Reports = BTreeMap<u64, (String, Result<Endpoint<HostReport>, String>)>;
 
 /// The arguments of `drain`.
 #[derive(clap::Args, Clone, Debug)]
@@ -55,7 +55,8 @@ pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), E
     let reports = collect_reports(probed).await?;
     let hosts: Vec<Value> =
         reports.iter().map(|(id, (address, report))| host_row(*id, address, report)).collect();
-    let reached = reports.values().filter_map(|(_, report)| report.as_ref().ok());
+    let reached =
+        reports.values().flat_map(|(_, endpoint)| endpoint).map(|reached| &reached.report);
     let groups: Vec<Value> = reached.flat_map(group_rows).collect();
     let mut text = table(&["id", "address", "groups", "leaders", "draining", "health"], &hosts);
     if !groups.is_empty() {
@@ -72,16 +73,18 @@ pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), E
 }
 
 /// Follows the hosts that each report lists, because a host lists only those that share its groups.
-async fn collect_reports(probed: Probed) -> Result<Reports, Error> {
+pub(super) async fn collect_reports(probed: Probed) -> Result<Reports, Error> {
     let mut reports = Reports::new();
     for endpoint in probed.endpoints {
         let endpoint = Endpoint::<HostReport>::decode(endpoint);
-        let report = endpoint.map_err(|error| Error::Unreachable(vec![error]))?.report;
+        let endpoint = endpoint.map_err(|error| Error::Unreachable(vec![error]))?;
+        let report = &endpoint.report;
         let address = report.hosts.first().map(|own| own.address.clone()).unwrap_or_default();
-        reports.insert(report.id, (address, Ok(report)));
+        reports.insert(report.id, (address, Ok(endpoint)));
     }
     loop {
-        let listed = reports.values().flat_map(|(_, report)| report).flat_map(|own| &own.hosts);
+        let reached = reports.values().flat_map(|(_, endpoint)| endpoint);
+        let listed = reached.flat_map(|endpoint| &endpoint.report.hosts);
         let mut new: Vec<_> =
             listed.filter(|host| !reports.contains_key(&host.id)).cloned().collect();
         if new.is_empty() {
@@ -96,21 +99,21 @@ async fn collect_reports(probed: Probed) -> Result<Reports, Error> {
     }
 }
 
-async fn request_report(http: &Http, host: &HostAddress) -> Result<HostReport, String> {
+async fn request_report(http: &Http, host: &HostAddress) -> Result<Endpoint<HostReport>, String> {
     let address = host.admin_port.and_then(|port| with_port(&host.address, port));
     let address =
         address.ok_or("unreachable: no admin port is known; start it, or add it to --endpoints")?;
     let probed = Endpoint::<HostReport>::probe(http, &address, None).await;
-    let report = probed.map_err(|error| format!("unreachable: {error}"))?.report;
-    if report.id != host.id {
+    let endpoint = probed.map_err(|error| format!("unreachable: {error}"))?;
+    if endpoint.report.id != host.id {
         return Err("a different host is at this address".into());
     }
-    Ok(report)
+    Ok(endpoint)
 }
 
-fn host_row(id: u64, address: &str, report: &Result<HostReport, String>) -> Value {
-    match report {
-        Ok(report) => json!({
+fn host_row(id: u64, address: &str, endpoint: &Result<Endpoint<HostReport>, String>) -> Value {
+    match endpoint {
+        Ok(Endpoint { report, .. }) => json!({
             "id": id,
             "address": address,
             "groups": report.groups,

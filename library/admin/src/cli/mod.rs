@@ -36,6 +36,7 @@ mod restore;
 mod staging;
 mod status;
 mod timing;
+mod upgrade;
 mod work_dir;
 
 use std::io;
@@ -60,8 +61,8 @@ use self::timing::TimingCommand;
 /// The default state directory of a durable state machine, within the data directory.
 const STATE_DIR: &str = "state";
 
-/// The subcommands `status`, `member`, `move-leader`, `timing`, `backup`, `drain`, `restore` and
-/// `recover`. Flatten this type into the subcommands of your own [`clap::Parser`].
+/// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`, `drain`,
+/// `restore` and `recover`. Flatten this type into the subcommands of your own [`clap::Parser`].
 #[derive(Clone, Debug)]
 pub struct Command(Subcommand);
 
@@ -112,6 +113,9 @@ enum ClusterCommand {
         #[command(flatten)]
         args: ClusterArgs,
     },
+    /// Raise the cluster's state machine version, once all members run the new binary. Older
+    /// binaries then refuse to start. Without --group, hosts with groups raise that of every group
+    FinishUpgrade(ClusterArgs),
     /// Save the state in a file, including all writes that were acknowledged before
     Backup {
         /// File to create. An existing file is replaced once the backup has been verified
@@ -198,8 +202,14 @@ impl ClusterCommand {
     async fn run(&self) -> Result<(), Error> {
         let ClusterArgs { group, output, ref target } = *self.args();
         let probed = target.probe(group).await?;
-        if probed.has_hosts() && matches!(self, Self::Status(_)) {
-            return hosts::print_status(probed, output).await;
+        match self {
+            Self::Status(_) if probed.has_hosts() => {
+                return hosts::print_status(probed, output).await;
+            }
+            Self::FinishUpgrade(_) if probed.has_hosts() => {
+                return upgrade::finish_on_hosts(probed, output).await;
+            }
+            _ => {}
         }
         let client = &probed.into_client()?;
         match self {
@@ -207,6 +217,7 @@ impl ClusterCommand {
             Self::Member { command, .. } => command.run(client, output).await,
             Self::MoveLeader { id, .. } => move_leader(client, ReplicaId(*id), output).await,
             Self::Timing { command, .. } => command.run(client, output).await,
+            Self::FinishUpgrade(_) => upgrade::finish(client, output).await,
             Self::Backup { file, .. } => backup::save(client, file, output).await,
         }
     }
@@ -216,6 +227,7 @@ impl ClusterCommand {
         | Self::Member { args, .. }
         | Self::MoveLeader { args, .. }
         | Self::Timing { args, .. }
+        | Self::FinishUpgrade(args)
         | Self::Backup { args, .. }) = self;
         args
     }

@@ -1,4 +1,4 @@
-//! The routes that report and change the members, the leader and the timeouts.
+//! The routes that report and change the members, the leader, the timeouts and the version.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use littleraft::config::Timing;
 use littleraft::error::{ChangeErrorKind, MembersError, ReadError, TransferError, Unavailable};
 use littleraft::membership::{Member, MemberChange, ReplicaId};
 use littleraft::raw::RawStateMachine;
+use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
 use super::target::{Selected, Target};
@@ -29,6 +30,7 @@ pub(super) fn routes<M: RawStateMachine>() -> Router {
         .route("/members", get(current_status::<M>).post(change_members::<M>))
         .route("/leader", post(move_leader::<M>))
         .route("/timing", post(set_timing::<M>))
+        .route("/finish-upgrade", post(finish_upgrade::<M>))
 }
 
 /// The response to a failed administrative request.
@@ -152,6 +154,15 @@ async fn move_leader<M: RawStateMachine>(
         // A transfer that has started is not retried, because it delays proposals.
         Err(error) => Err(ApiError::failed(error)),
     }
+}
+
+/// The JSON body has no content, but keeps a form on another site from sending this request.
+async fn finish_upgrade<M: RawStateMachine>(
+    Extension(target): Selected<M>,
+    Json(_): Json<IgnoredAny>,
+) -> ApiResult<u32> {
+    let finished = target.replica()?.finish_upgrade();
+    Ok(Json(finished.await?))
 }
 
 async fn set_timing<M: RawStateMachine>(

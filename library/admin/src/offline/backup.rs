@@ -16,6 +16,8 @@ use super::restore::{Restoration, restore_view};
 
 /// The start of the header. It is followed by five numbers in little-endian order.
 const MAGIC: &[u8] = b"Little Raft backup, format 1\n";
+/// The start of a header whose last number has a state machine version in its upper half.
+const VERSIONED_MAGIC: &[u8] = b"Little Raft backup, format 2\n";
 /// The size of the header: the magic number, the five numbers and the checksum.
 const HEADER_BYTES: usize = MAGIC.len() + 5 * size_of::<u64>() + size_of::<u32>();
 
@@ -42,6 +44,7 @@ pub async fn take_backup<M: RawStateMachine>(
         token_hash: membership.token_hash,
         position: snapshot.position,
         has_stager,
+        version: snapshot.version,
     };
     Ok(NewBackup { header, snapshot })
 }
@@ -101,6 +104,7 @@ impl Backup {
         let last = self.position();
         restoration.begin = LogId::new(last.index + 1, last.term + 1);
         restoration.time = self.time;
+        restoration.version = Some(self.header.version);
         restoration
     }
 
@@ -149,14 +153,17 @@ struct Header {
     token_hash: u64,
     position: LogId,
     has_stager: bool,
+    /// The cluster's state machine version.
+    version: u32,
 }
 
 impl Header {
     fn encode(&self) -> Vec<u8> {
         let LogId { index, term } = self.position;
-        let flag = self.has_stager.into();
-        let numbers = [self.cluster, self.token_hash, index, term, flag].map(u64::to_le_bytes);
-        let bytes = [MAGIC, numbers.as_flattened()].concat();
+        let last = u64::from(self.version) << 32 | u64::from(self.has_stager);
+        let numbers = [self.cluster, self.token_hash, index, term, last].map(u64::to_le_bytes);
+        let magic = if self.version == 0 { MAGIC } else { VERSIONED_MAGIC };
+        let bytes = [magic, numbers.as_flattened()].concat();
         [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
     }
 
@@ -173,7 +180,8 @@ impl Header {
             cluster: number(0),
             token_hash: number(1),
             position: LogId::new(number(2), number(3)),
-            has_stager: number(4) != 0,
+            has_stager: number(4) & 1 != 0,
+            version: (number(4) >> 32) as u32,
         };
         // A restore continues the log after this position, which must not overflow.
         let is_plausible = header.position.index.max(header.position.term) <= u64::MAX / 2;
@@ -191,5 +199,6 @@ impl Header {
 fn other_format(header: &[u8]) -> Option<u32> {
     let rest = header.strip_prefix(MAGIC.strip_suffix(b"1\n")?)?;
     let (number, _) = rest.split_at(rest.iter().position(|byte| *byte == b'\n')?);
-    str::from_utf8(number).ok()?.parse().ok().filter(|_| !header.starts_with(MAGIC))
+    let is_known = header.starts_with(MAGIC) || header.starts_with(VERSIONED_MAGIC);
+    str::from_utf8(number).ok()?.parse().ok().filter(|_| !is_known)
 }

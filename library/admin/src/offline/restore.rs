@@ -10,7 +10,8 @@ use std::{fmt, io, panic, thread};
 
 use bytes::Bytes;
 use littleraft::internal::{
-    FullSnapshot, Sessions, Storage, StorageError, library_state, settings_hash, stage, token_hash,
+    FullSnapshot, Sessions, Storage, StorageError, library_state, set_initial_version,
+    settings_hash, stage, token_hash,
 };
 use littleraft::raw::{LibraryState, Snapshot, Stager};
 use littleraft_core::{
@@ -34,6 +35,8 @@ pub struct Restoration {
     state: String,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
+    /// The state machine version of the backup. If it is unknown, the members' binaries decide.
+    pub(crate) version: Option<u32>,
     /// The time of the restored state.
     pub(crate) time: ClusterTime,
     /// The position after which the log begins.
@@ -56,6 +59,7 @@ impl Restoration {
             state: state.to_string(),
             first_command: None,
             cluster_id: None,
+            version: None,
             time: ClusterTime::ZERO,
             begin: BEGIN,
         }
@@ -98,16 +102,16 @@ impl Restoration {
     }
 
     fn base(&self) -> SnapshotMeta {
-        SnapshotMeta {
-            position: self.begin,
-            membership: Membership {
-                cluster: self.cluster(),
-                token_hash: self.token_hash,
-                settings_hash: self.settings_hash(),
-                ..Membership::initial(self.members.iter().cloned())
-            },
-            terms: [self.begin].into(),
+        let mut membership = Membership {
+            cluster: self.cluster(),
+            token_hash: self.token_hash,
+            settings_hash: self.settings_hash(),
+            ..Membership::initial(self.members.iter().cloned())
+        };
+        if let Some(version) = self.version {
+            set_initial_version(&mut membership, version);
         }
+        SnapshotMeta { position: self.begin, membership, terms: [self.begin].into() }
     }
 
     fn cluster(&self) -> u64 {

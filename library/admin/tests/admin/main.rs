@@ -14,3 +14,4 @@ mod releases;
 mod restore;
 mod shutdown;
 mod tls;
+mod upgrade;

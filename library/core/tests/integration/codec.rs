@@ -121,7 +121,7 @@ impl Generator {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(10) {
+        match self.below(12) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
@@ -131,6 +131,8 @@ impl Generator {
             6 => Change::SetMetadata(self.id(), self.address()),
             7 => Change::SetAdminPort(self.id(), self.number() as u16),
             8 => Change::SetSettings(self.id(), self.address(), self.number(), self.number()),
+            9 => Change::RaiseMinRelease((self.number() as u32, self.number() as u32)),
+            10 => Change::RaiseVersion(self.number() as u32),
             _ => Change::SetTiming(self.timing()),
         }
     }
@@ -199,6 +201,7 @@ impl Generator {
                 timing: self.maybe(Self::timing),
                 cluster: self.number(),
                 settings_hash: self.number(),
+                state_machine_version: self.maybe(|values| values.number() as u32),
                 min_release: self.maybe(|values| (values.number() as u32, values.number() as u32)),
             },
             terms: self.list(Self::position),
@@ -217,6 +220,7 @@ impl Generator {
             is_caught_up: self.flag(),
             settings_hash: self.number(),
             address_hashes: vec![self.number()],
+            state_machine_version: self.maybe(|values| values.number() as u32),
             sent: Instant::from_nanos(self.number()),
             round_trip: Duration::from_nanos(self.number()),
             latency: self.maybe(Self::number),
@@ -237,6 +241,7 @@ impl Generator {
         let outcome = match self.below(3) {
             0 => JoinOutcome::Accepted(self.base()),
             1 => JoinOutcome::NoCluster {
+                state_machine_version: self.maybe(|values| values.number() as u32),
                 settings_hash: self.maybe(Self::number),
                 initial_state: self.maybe(Self::number),
             },
@@ -583,7 +588,11 @@ fn join_reply_encoding_is_stable() {
     let base = Generator::with_seed(7).base();
     let expected = format!("{head}820081{}", hex(&base.to_bytes()));
     assert_eq!(encode(JoinOutcome::Accepted(base)), expected);
-    let no_cluster = JoinOutcome::NoCluster { settings_hash: Some(7), initial_state: None };
+    let no_cluster = JoinOutcome::NoCluster {
+        settings_hash: Some(7),
+        initial_state: None,
+        state_machine_version: None,
+    };
     assert_eq!(encode(no_cluster), format!("{head}82018107"));
     for (code, reason) in join_rejections().into_iter().enumerate() {
         check_round_trip(&reason);

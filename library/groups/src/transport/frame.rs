@@ -48,6 +48,9 @@ pub(crate) struct Report {
     pub(crate) max_latency: Duration,
     #[n(4)]
     pub(crate) admin_port: Option<u16>,
+    /// The version of its state machine.
+    #[n(5)]
+    pub(crate) version: Option<u32>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -139,6 +142,7 @@ mod tests {
             min_latency: Duration::from_millis(6),
             max_latency: Duration::from_millis(7),
             admin_port: Some(8),
+            version: None,
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };

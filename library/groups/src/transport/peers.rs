@@ -214,6 +214,7 @@ mod tests {
             min_latency: Duration::ZERO,
             max_latency: Duration::ZERO,
             admin_port: None,
+            version: None,
         },
     };
 

@@ -7,3 +7,4 @@ mod isolation;
 mod leaders;
 mod lifecycle;
 mod threads;
+mod upgrade;

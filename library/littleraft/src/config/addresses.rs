@@ -14,9 +14,13 @@ pub fn token_hash(token: &str) -> u64 {
 /// moves, but may derive another one from its new address after a disk loss.
 pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
     let id = |member: &Member| if initial_members.len() == 1 { ReplicaId(0) } else { member.id };
-    let normalize =
-        |member: &Member| (id(member), canonical_address(&member.address), member.witness);
-    let mut members: Vec<_> = initial_members.iter().map(normalize).collect();
+    hash_members(token_hash, initial_members.iter().map(|member| (id(member), member)))
+}
+
+/// Hashes a token and members, each of which counts with the given id.
+pub(crate) fn hash_members<'a>(token_hash: u64, members: impl IntoIterator<Item = (ReplicaId, &'a Member)>) -> u64 {
+    let normalize = |(id, member): (_, &Member)| (id, canonical_address(&member.address), member.witness);
+    let mut members: Vec<_> = members.into_iter().map(normalize).collect();
     members.sort();
     hash(&(token_hash, members).to_bytes())
 }

@@ -77,8 +77,8 @@ pub struct Config {
     /// commands for more than 5 s, and for four times as long as the last snapshot took.
     ///
     /// A snapshot also precedes a graceful stop, and follows any change after 5 s, or after 4 s per
-    /// MiB of a larger state. The groups of a process share that rate, and take at most about 20
-    /// such snapshots per second.
+    /// MiB of a larger state, or after 20 times the duration of the last snapshot. The groups of a
+    /// process share that rate, and take at most about 20 such snapshots per second.
     ///
     /// Each replica lowers this threshold and the next one by up to a quarter, depending on its id,
     /// so that the replicas take their snapshots at different times.

@@ -53,6 +53,7 @@ impl FatalError {
             FatalCause::StartFailed { is_invalid_data, .. } => *is_invalid_data,
             FatalCause::Open(error) => matches!(error, StorageError::Corrupt(_)),
             FatalCause::Outdated { .. }
+            | FatalCause::OutdatedStateMachine { .. }
             | FatalCause::UnknownFormat(_)
             | FatalCause::Storage(_)
             | FatalCause::Machine(_)
@@ -115,6 +116,18 @@ pub enum FatalCause {
         needed: (u32, u32),
         /// The major and minor version of this library.
         own: (u32, u32),
+    },
+    /// The cluster has finished the upgrade to a newer version of the state machine.
+    #[error(
+        "the cluster has version {needed} of the state machine, but this binary has version {own}; \
+         a finished upgrade cannot be rolled back; the data is intact, so restart this replica \
+         with a newer binary"
+    )]
+    OutdatedStateMachine {
+        /// The version of the cluster.
+        needed: u32,
+        /// The version of this binary.
+        own: u32,
     },
     /// Data has a valid checksum, but cannot be decoded. A repair must not move it aside.
     #[error("{0}")]

@@ -33,6 +33,21 @@ pub enum MembersError {
     /// The leader rejected the change.
     #[error("{0}; nothing was changed")]
     Rejected(ChangeError),
+    /// An upgrade cannot be [finished](crate::Replica::finish_upgrade), because of these members.
+    #[error(
+        "cannot raise the state machine version to {version}, because {}; nothing was changed; \
+         upgrade or remove these members, and retry",
+        describe_obstacles(.older, .unreachable)
+    )]
+    #[non_exhaustive]
+    NotUpgraded {
+        /// The highest version of any member.
+        version: u32,
+        /// The members that have a lower one.
+        older: Vec<ReplicaId>,
+        /// The members that do not respond.
+        unreachable: Vec<ReplicaId>,
+    },
     /// The new members were added, but did not catch up before the timeout. They will become voters
     /// once they have caught up. Until then, the members that they are replacing, if any, remain
     /// voters.
@@ -62,6 +77,12 @@ pub enum MembersError {
     /// entries that would have shown the outcome.
     #[error("the outcome is unknown: check the membership before you retry")]
     Unknown,
+}
+
+fn describe_obstacles(older: &[ReplicaId], unreachable: &[ReplicaId]) -> String {
+    let older = older.iter().map(|id| format!("replica {id} has an older binary"));
+    let unreachable = unreachable.iter().map(|id| format!("replica {id} does not respond"));
+    older.chain(unreachable).collect::<Vec<_>>().join(", ")
 }
 
 impl RequestError for MembersError {

@@ -15,8 +15,9 @@ pub enum ProposeError {
     /// The replica cannot propose the command now.
     #[error("nothing was proposed, because {0}")]
     Unavailable(Unavailable),
-    /// The command cannot be encoded and decoded, or it uses a session although the state machine
-    /// has no response encoding. A retry fails in the same way.
+    /// The command cannot be encoded and decoded, requires a higher version than its own state
+    /// machine has, or uses a session although the state machine has no response encoding. A retry
+    /// fails in the same way.
     #[error("{0}; nothing was proposed")]
     Invalid(String),
     /// The command does not fit into a message.
@@ -27,6 +28,20 @@ pub enum ProposeError {
         bytes: usize,
         /// The maximum size in bytes.
         max_bytes: usize,
+    },
+    /// The command [requires](crate::StateMachine::required_version) a higher version of the state
+    /// machine than the cluster has.
+    #[error(
+        "the command requires version {needed} of the state machine, but the cluster has version \
+         {current}; nothing was proposed; upgrade all members, and then call `finish_upgrade` or \
+         run `littleraft-admin finish-upgrade`"
+    )]
+    #[non_exhaustive]
+    TooNew {
+        /// The version that the command requires.
+        needed: u32,
+        /// The version of the cluster.
+        current: u32,
     },
     /// The command was [restricted to one term](crate::request::ProposeOptions::in_term), and the
     /// leader is in a different term. It was not applied.

@@ -28,7 +28,7 @@ use crate::error::{FatalCause, StartError, StopReason, StorageError};
 use crate::lifecycle::join::{Admission, Decision, DiskContents};
 use crate::runtime::host::Observation;
 use crate::state_machine::raw::RawStateMachine;
-use crate::storage::release::check_release;
+use crate::storage::release::check_binary;
 use crate::storage::repairer::{MemberFile, RepairError};
 
 impl<M: RawStateMachine> Lifecycle<M> {
@@ -66,14 +66,14 @@ impl<M: RawStateMachine> Lifecycle<M> {
             Some(admission) => admission,
             None => {
                 let file = repairer.check_repair(id, &old).map_err(abandon)?;
-                check_release(&file.members)?;
+                check_binary::<M>(&file.members)?;
                 let backoff = repairer.check_rate(&file, host.unix_time()).map_err(abandon)?;
                 self.resources.status.record_member_stop(corruption.clone());
                 self.rejoin(file, backoff).await?
             }
         };
         self.check_stop()?;
-        check_release(&admission.committed.membership)?;
+        check_binary::<M>(&admission.committed.membership)?;
         let file = self.own_member_file().map_err(|error| abandon(error.into()))?;
         let file = file.unwrap_or_else(|| new_member_file(&admission));
         repairer.quarantine(&old, cause, file, host.unix_time()).map_err(abandon)?;

@@ -31,15 +31,18 @@ pub struct Context {
     /// needs the date, put the proposer's date into the command. Before an irreversible step, such
     /// as deleting old data, require that a majority of the replicas has reported such a date.
     pub time: SystemTime,
+    /// The cluster's [state machine version](crate::StateMachine::VERSION) at this entry. If a
+    /// release changes the effect of a command, keep the old one while this version is lower.
+    pub version: u32,
 }
 
 impl Context {
-    /// Creates a context with term 1, for unit tests of a state machine.
+    /// Creates a context with term 1 and version 0, for unit tests of a state machine.
     pub fn new(index: u64, time: SystemTime) -> Self {
-        Self { index, term: 1, time }
+        Self { index, term: 1, time, version: 0 }
     }
 
-    pub(crate) fn at(position: LogId, time: ClusterTime) -> Self {
-        Self { term: position.term, ..Self::new(position.index, to_system_time(time)) }
+    pub(crate) fn at(position: LogId, time: ClusterTime, version: u32) -> Self {
+        Self { index: position.index, term: position.term, time: to_system_time(time), version }
     }
 }

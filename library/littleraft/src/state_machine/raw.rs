@@ -65,6 +65,15 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// The encoding of responses, which sessions require.
     const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = None;
 
+    /// The [version](crate::StateMachine::VERSION) of this state machine.
+    const VERSION: u32 = 0;
+
+    /// Returns the lowest [`VERSION`](Self::VERSION) that can decode and apply `command`.
+    fn required_version(command: &Self::Command) -> u32 {
+        let _ = command;
+        0
+    }
+
     /// Applies a committed command. It must be deterministic, and must not panic.
     ///
     /// # Errors

@@ -60,6 +60,8 @@ impl RawStateMachine for Witness {
 
     const COMMAND_ENCODING: Encoding<Infallible> =
         Encoding::new(|never| match *never {}, |_| Err(no_state()));
+    /// A witness applies nothing, so it is compatible with every version.
+    const VERSION: u32 = u32::MAX;
 
     fn apply(&mut self, never: Infallible, _: &Context) -> io::Result<Infallible> {
         match never {}

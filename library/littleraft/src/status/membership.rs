@@ -17,6 +17,13 @@ pub struct Membership {
     /// The timeouts that [`set_timing`](crate::Replica::set_timing) has set for the whole cluster.
     /// If it is `None`, each replica uses its own.
     pub timing: Option<Timing>,
+    /// The [version](crate::StateMachine::VERSION) of the state machine that the cluster uses.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub state_machine_version: u32,
+}
+
+fn is_zero(version: &u32) -> bool {
+    *version == 0
 }
 
 /// A member of a cluster.
@@ -74,7 +81,12 @@ impl Membership {
 impl From<&core::Membership> for Membership {
     fn from(stored: &core::Membership) -> Self {
         let members = stored.members.iter().map(Member::from).collect();
-        Self { version: stored.version, members, timing: stored.timing }
+        Self {
+            version: stored.version,
+            members,
+            timing: stored.timing,
+            state_machine_version: stored.version_of_state_machine(),
+        }
     }
 }
 

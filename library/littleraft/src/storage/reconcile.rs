@@ -31,7 +31,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
         return Ok((restored.base.clone(), Sessions::default()));
     }
     let (own, own_sessions) = persisted_meta(machine, &restored.base)?;
-    let (at, sessions) = if needs_snapshot(machine, &own, storage) {
+    let (mut at, sessions) = if needs_snapshot(machine, &own, storage) {
         restore_newest(machine, storage)?.unwrap_or((own, own_sessions))
     } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
         return Err(FatalCause::ExistingState.into());
@@ -53,6 +53,10 @@ pub(crate) fn reconcile<M: RawStateMachine>(
         .into());
     }
     check_same_cluster(&at, storage)?;
+    if at.position == restored.base.position {
+        // A restored state may have received its version only during the bootstrap.
+        at.membership.state_machine_version = restored.base.membership.state_machine_version;
+    }
     let is_in_log = restored.term_at(at.position.index) == Some(at.position.term);
     if !is_in_log {
         check_no_entries_lost(&at, storage)?;

@@ -1,16 +1,34 @@
-//! Keeps a replica out of a cluster that needs a newer release of this library.
+//! Keeps a replica out of a cluster that needs a newer release of this library, or of the
+//! application.
 
 use littleraft_core::{Membership, Restored, SnapshotMeta};
 
 use crate::error::{FatalCause, StorageError};
+use crate::state_machine::raw::RawStateMachine;
 
 /// The major and minor version of this crate.
 const RELEASE: (u32, u32) = (0, 4);
-/// The first release that applies entries of format 12 correctly.
-pub(crate) const FORMAT_12_RELEASE: (u32, u32) = (0, 4);
+/// The first release that keeps the state machine version of a cluster.
+pub(crate) const VERSIONS_RELEASE: (u32, u32) = (0, 4);
 
-/// Fails if the members must run a newer release.
-pub(crate) fn check_release(membership: &Membership) -> Result<(), FatalCause> {
+/// Sets the state machine version in the first membership of a cluster.
+pub fn set_initial_version(first: &mut Membership, version: u32) {
+    first.state_machine_version = Some(version);
+    first.min_release = (version > 0).then_some(VERSIONS_RELEASE);
+}
+
+/// Fails if the members must run a newer release of this library, or of the state machine `M`.
+pub(crate) fn check_binary<M: RawStateMachine>(membership: &Membership) -> Result<(), FatalCause> {
+    check_release(membership)?;
+    match membership.version_of_state_machine() {
+        needed if needed > M::VERSION => {
+            Err(FatalCause::OutdatedStateMachine { needed, own: M::VERSION })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_release(membership: &Membership) -> Result<(), FatalCause> {
     match membership.min_release {
         Some(needed) if needed > RELEASE => Err(FatalCause::Outdated { needed, own: RELEASE }),
         _ => Ok(()),

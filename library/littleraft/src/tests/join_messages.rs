@@ -101,6 +101,7 @@ impl Values {
             JoinOutcome::NoCluster {
                 settings_hash: self.flag().then(|| self.number()),
                 initial_state: self.flag().then(|| self.number()),
+                state_machine_version: self.flag().then(|| self.number() as u32),
             },
         ];
         self.pick(outcomes)

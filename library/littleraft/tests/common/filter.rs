@@ -1,4 +1,4 @@
-//! A transport that loses selected messages.
+//! A transport that loses or alters selected messages.
 
 use std::io;
 
@@ -10,11 +10,17 @@ use littleraft_core::message::Body;
 pub struct Filter<C> {
     link: C,
     accepts: fn(&Body) -> bool,
+    edit: fn(&mut Body),
 }
 
 impl<C> Filter<C> {
     pub fn new(link: C, accepts: fn(&Body) -> bool) -> Self {
-        Self { link, accepts }
+        Self { link, accepts, edit: |_| {} }
+    }
+
+    /// Sends all messages, after `edit` has changed them.
+    pub fn editing(link: C, edit: fn(&mut Body)) -> Self {
+        Self { link, accepts: |_| true, edit }
     }
 }
 
@@ -25,7 +31,9 @@ impl<C: Cluster> Cluster for Filter<C> {
 
     fn send(&self, address: &str, message: Message) {
         if (self.accepts)(&message.contents().body) {
-            self.link.send(address, message);
+            let mut contents = message.into_contents();
+            (self.edit)(&mut contents.body);
+            self.link.send(address, contents.into());
         }
     }
 

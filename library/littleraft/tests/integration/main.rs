@@ -70,4 +70,5 @@ mod threads;
 mod transport;
 mod type_changes;
 mod upgrade;
+mod versions;
 mod witness;

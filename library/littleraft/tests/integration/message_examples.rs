@@ -71,6 +71,7 @@ fn base() -> SnapshotMeta {
             token_hash: 33,
             settings_hash: 34,
             min_release: Some((150, 151)),
+            state_machine_version: None,
         },
         terms: vec![LogId::new(1, 2), LogId::new(5, 9)],
     }
@@ -242,6 +243,7 @@ fn joining() -> Vec<Body> {
         is_caught_up: true,
         settings_hash: 112,
         address_hashes: vec![121, 122],
+        state_machine_version: None,
         sent: Instant::from_nanos(119),
         round_trip: Duration::from_nanos(120),
         latency: Some(121),
@@ -275,7 +277,11 @@ fn joining() -> Vec<Body> {
     ];
     let others = [
         JoinOutcome::Accepted(base()),
-        JoinOutcome::NoCluster { settings_hash: Some(116), initial_state: Some(117) },
+        JoinOutcome::NoCluster {
+            settings_hash: Some(116),
+            initial_state: Some(117),
+            state_machine_version: None,
+        },
     ];
     for outcome in others.into_iter().chain(reasons.map(JoinOutcome::Rejected)) {
         bodies.push(Body::JoinReply(Box::new(JoinReply {

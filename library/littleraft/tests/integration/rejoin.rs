@@ -50,7 +50,9 @@ fn first_proposal_of_a_wiped_member_succeeds() {
             replicas[1..].iter().for_each(compact);
         }
         let count = commands(&replicas[0]).len();
-        stop(replicas);
+        // After a graceful stop, the others would send a snapshot in any case.
+        stop([replicas[0].clone()]);
+        (2..=3).for_each(|id| hosts.hub().crash(id));
         hosts.delete_data(1);
 
         let [first, _second, _third] = [1, 2, 3].map(|id| hosts.start(hosts.initial(id, 3)));

@@ -199,7 +199,8 @@ impl Step {
     /// consecutive commands are one second apart.
     fn new<M: RawStateMachine>(number: usize, command: &M::Command) -> Result<Self, Violation> {
         let index = number as u64 + 1;
-        let context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
+        let mut context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
+        context.version = M::VERSION;
         let command = M::COMMAND_ENCODING
             .encode(command)
             .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;

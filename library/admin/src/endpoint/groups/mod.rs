@@ -16,7 +16,9 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use littleraft::raw::RawStateMachine;
 use littleraft_groups::{Error, Groups};
+use serde::de::IgnoredAny;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use self::host::Host;
 use super::api::{self, ApiError, ApiResult};
@@ -34,14 +36,14 @@ impl Admin {
     /// | `/health` | no | 200 until the host has stopped, even if groups have failed |
     /// | `/ready` | no | 200 if the host is ready, or 503 with the reason |
     /// | `/metrics` | no | Prometheus metrics, whose number does not depend on the groups |
-    /// | `/status`, `/drain` | yes | The API of the command-line tool |
+    /// | `/status`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
     /// | `/groups/{id}/ready` | no | The readiness of one group, or 404 if it is not open |
-    /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing` and `backup` |
+    /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade` and `backup` |
     ///
     /// A host becomes ready once the endpoint has run for three seconds, and each group that it
     /// [has](Groups::list) or [misses](Groups::missing) has caught up, stopped or failed to start.
     /// It then remains ready, unless the process is shutting down or most of its running groups
-    /// have no leader.
+    /// have no leader or are paused.
     ///
     /// A host sends one backup at a time, and has no dashboard.
     ///
@@ -94,7 +96,8 @@ impl Admin {
             .route("/ready", get(ready).with_state(host.clone()));
         let api = for_each_group(api::routes::<M>().merge(backup::routes::<M>()))
             .route("/status", get(status::report).with_state(host.clone()))
-            .route("/drain", post(drain).with_state(host.clone()));
+            .route("/drain", post(drain).with_state(host.clone()))
+            .route("/finish-upgrade", post(finish_upgrade).with_state(host.clone()));
         Routes { public, protected: self.protect(api), stopped }
     }
 }
@@ -127,6 +130,14 @@ async fn ready<M: RawStateMachine>(
 ) -> Result<&'static str, ApiError> {
     readiness::check(&host).map_err(|reason| ApiError::unavailable(format!("{reason}\n")))?;
     Ok("ready\n")
+}
+
+async fn finish_upgrade<M: RawStateMachine>(
+    State(host): State<Arc<Host<M>>>,
+    Json(_): Json<IgnoredAny>,
+) -> ApiResult<()> {
+    let started = spawn_blocking(move || host.groups.finish_upgrade()).await;
+    started.map_err(ApiError::unavailable)?.await.map(Json).map_err(ApiError::failed)
 }
 
 /// Starts a drain and waits for it, or cancels it.

@@ -38,14 +38,17 @@ fn find_problem<M: RawStateMachine>(host: &Host<M>) -> Option<String> {
         return Some(reason.clone());
     }
     let mut running = 0;
-    let mut leaderless = Vec::new();
+    let mut unavailable = Vec::new();
     for &group in &host.listing().all {
         if let GroupState::Running(status) = host.state(group) {
             running += 1;
-            leaderless.extend(status.leader.is_none().then_some(group));
+            if status.leader.is_none() || status.apply_error.is_some() {
+                unavailable.push(group);
+            }
         }
     }
-    (2 * leaderless.len() > running).then(|| describe(&leaderless, running, "have no leader"))
+    let problem = "have no leader or are paused";
+    (2 * unavailable.len() > running).then(|| describe(&unavailable, running, problem))
 }
 
 /// Lists the groups at each interval, forever, and records when the host has become ready.
@@ -107,7 +110,7 @@ async fn has_caught_up<M: RawStateMachine>(host: &Host<M>, group: u64) -> bool {
         && check_role(&replica.status()).is_ok()
 }
 
-/// Returns a text such as `2 of 3 groups have no leader (4, 7)`.
+/// Returns a text such as `2 of 3 groups are not open (4, 7)`.
 fn describe(groups: &[u64], total: usize, problem: &str) -> String {
     let mut ids: Vec<String> = groups.iter().take(SHOWN_IDS).map(u64::to_string).collect();
     ids.extend((groups.len() > SHOWN_IDS).then(|| "...".into()));

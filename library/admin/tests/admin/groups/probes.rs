@@ -59,7 +59,7 @@ fn host_is_not_ready_while_most_groups_have_no_leader() {
     lose_quorum(0);
     await_ready(&client);
     lose_quorum(2);
-    assert_not_ready(&first.endpoint, "2 of 3 groups have no leader (0, 2)");
+    assert_not_ready(&first.endpoint, "2 of 3 groups have no leader or are paused (0, 2)");
     second.open(2).unwrap();
     await_ready(&client);
 }
@@ -74,7 +74,9 @@ fn only_probes_and_metrics_are_public() {
     for path in ["/status", "/groups/0/status", "/groups/0/backup", "/groups/9/members"] {
         assert_eq!(client.get(path).code, 401, "{path}");
     }
-    for path in ["/drain", "/groups/0/members", "/groups/0/leader", "/groups/0/timing"] {
+    for path in
+        ["/drain", "/finish-upgrade", "/groups/0/members", "/groups/0/leader", "/groups/0/timing"]
+    {
         assert_eq!(client.request("POST", path, "true").unwrap().code, 401, "{path}");
     }
     let client = client.with_token();

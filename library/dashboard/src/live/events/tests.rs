@@ -68,9 +68,9 @@ fn members() -> Membership {
     Membership::initial(members)
 }
 
-fn is_traffic(event: &Event) -> bool {
-    use Event::{Received, RoundTrip, Sent, Unreachable};
-    matches!(event, RoundTrip { .. } | Sent { .. } | Received { .. } | Unreachable { .. })
+fn is_routine(event: &Event) -> bool {
+    use Event::{Received, RoundTrip, Sent, SnapshotTaken, Unreachable};
+    matches!(event, RoundTrip { .. } | Sent { .. } | Received { .. } | Unreachable { .. } | SnapshotTaken { .. })
 }
 
 fn all_events() -> Vec<Event> {
@@ -95,7 +95,7 @@ fn all_events() -> Vec<Event> {
         Event::Warning("secret".into()),
         Event::Repair(Repair::new("secret".into(), SystemTime::UNIX_EPOCH)),
     ];
-    all.extend(sample_events(TIME).into_iter().filter(|event| !is_traffic(event)));
+    all.extend(sample_events(TIME).into_iter().filter(|event| !is_routine(event)));
     all.extend(raft_events().into_iter().map(|event| Detail::Raft(event).into()));
     all.extend(reasons.map(Event::Stopped));
     all
@@ -134,7 +134,7 @@ fn error_texts_are_not_shown() {
 fn high_frequency_events_are_hidden() {
     let samples = sample_events(Duration::from_millis(3)).into_iter();
     let frequent =
-        samples.filter(|event| is_traffic(event) || matches!(event, Event::Synced { .. }));
+        samples.filter(|event| is_routine(event) || matches!(event, Event::Synced { .. }));
     let intermediate = [
         RaftEvent::FollowerMatched(OTHER),
         leadership(State::Follower, None),

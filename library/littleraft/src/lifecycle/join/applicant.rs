@@ -10,6 +10,8 @@ pub(crate) struct Applicant {
     /// The replica and its new data directory.
     pub id: MemberId,
     pub is_witness: bool,
+    /// The version of its state machine.
+    pub version: u32,
     pub data: DiskContents,
 }
 

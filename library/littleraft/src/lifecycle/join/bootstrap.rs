@@ -22,6 +22,7 @@ use crate::config::addresses::{is_local, is_same_address, is_valid_address, sett
 use crate::config::join::JoinMode;
 use crate::error::JoinCause;
 use crate::runtime::time::PING_INTERVAL;
+use crate::storage::release::set_initial_version;
 
 /// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
 const SOLE_MEMBER_DELAY: Duration = PING_INTERVAL.saturating_mul(2);
@@ -108,6 +109,7 @@ impl Bootstrap {
         JoinOutcome::NoCluster {
             settings_hash: is_ready.then(|| self.settings_hash()),
             initial_state: self.initial_state(own),
+            state_machine_version: Some(own.version),
         }
     }
 
@@ -185,11 +187,32 @@ impl Bootstrap {
                 JoinCause::MissingMembers(missing)
             });
         }
-        Ok(Membership {
+        let mut first = Membership {
             token_hash: self.token_hash.unwrap_or(0),
             settings_hash: self.initial_state(own).unwrap_or(self.settings_hash()),
             ..Membership::initial(members)
-        })
+        };
+        set_initial_version(&mut first, self.initial_version(own, peers));
+        Ok(first)
+    }
+
+    /// Returns the state machine version of the backup if it has one, and otherwise the lowest
+    /// version of the initial members.
+    fn initial_version(&self, own: &Applicant, peers: &Discovery) -> u32 {
+        if let DiskContents::Restored(first) = &own.data
+            && let Some(version) = first.state_machine_version
+        {
+            return version;
+        }
+        let others = self.members.iter().filter(|member| member.id != own.id.replica);
+        let versions =
+            others.map(|member| match peers.replies.get(&member.id).map(|reply| &reply.outcome) {
+                Some(JoinOutcome::NoCluster { state_machine_version: Some(version), .. }) => {
+                    *version
+                }
+                _ => 0,
+            });
+        versions.fold(own.version, u32::min)
     }
 
     /// Returns the directory id of an initial member, or `None` if it has not replied.
@@ -211,7 +234,7 @@ impl Bootstrap {
             !self.is_founder(own) || state.is_none() || state == self.initial_state(own)
         };
         let reason = match reply.outcome {
-            JoinOutcome::NoCluster { settings_hash: Some(hash), initial_state } => {
+            JoinOutcome::NoCluster { settings_hash: Some(hash), initial_state, .. } => {
                 if hash == self.settings_hash() && is_compatible(initial_state) {
                     return Ok(Some(reply.directory_id));
                 }

@@ -88,6 +88,7 @@ impl LeaderQueries {
     pub(crate) fn accept<M: RawStateMachine>(
         &self,
         query: LeaderQuery,
+        version: u32,
         reports: Sender<Report>,
     ) -> Option<StateRead<M>> {
         let permit = self.received.acquire(query.query.len())?;
@@ -98,7 +99,7 @@ impl LeaderQueries {
             is_stale: false,
             run: Box::new(move |machine: &M, _| {
                 let position = LogId::new(query.index, query.term);
-                let context = Context::at(position, ClusterTime::from_nanos(query.time));
+                let context = Context::at(position, ClusterTime::from_nanos(query.time), version);
                 let answer =
                     contain_panic("handle_query", || machine.handle_query(&query.query, &context));
                 reports.send(match answer {

@@ -1,8 +1,9 @@
-//! The requests that reconfigure a cluster: its members, its timeouts and its leader.
+//! The requests that reconfigure a cluster: its members, its timeouts, its version and its leader.
 
 pub(crate) mod change;
 pub(crate) mod commit;
 pub(crate) mod transfer;
+mod upgrade;
 
 use littleraft_core::{ReplicaId, Timing};
 
@@ -12,6 +13,7 @@ use crate::raft_loop::requests::Request;
 use crate::replica::members::change::{MemberChange, to_members};
 use crate::replica::members::commit::change_members;
 use crate::replica::members::transfer::{check_target, transfer_leadership};
+use crate::replica::members::upgrade::finish_upgrade;
 use crate::runtime::pending::Pending;
 use crate::state_machine::raw::{Kind, RawStateMachine};
 use crate::status::membership::Membership;
@@ -108,6 +110,33 @@ impl<M: RawStateMachine> Replica<M> {
         let started_at = self.handle.host.monotonic();
         self.handle.requests.procedure(change.timeout, async move |core, ticket| {
             Ok(Membership::from(&change_members(core, ticket, &change, started_at).await?))
+        })
+    }
+
+    /// Raises the cluster's [state machine version](crate::StateMachine::VERSION) to the highest one
+    /// of any member, and returns it. Call this on any replica, once all run the new binary.
+    ///
+    /// The commands of that version are then accepted on every replica, and older binaries refuse
+    /// to start. If no member has a higher version than the cluster, nothing changes.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// let version = replica.finish_upgrade().wait()?;
+    /// assert_eq!(replica.status().membership.state_machine_version, version);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`MembersError::NotUpgraded`] if a member has an older binary or does not respond.
+    /// That includes learners, and witnesses with Little Raft 0.3.0. It is safe to retry after any
+    /// error.
+    pub fn finish_upgrade(&self) -> Pending<u32, MembersError> {
+        let started_at = self.handle.host.monotonic();
+        self.handle.requests.procedure(MemberChange::new().timeout, async move |core, ticket| {
+            finish_upgrade(core, ticket, started_at).await
         })
     }
 

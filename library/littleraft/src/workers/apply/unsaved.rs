@@ -12,6 +12,8 @@ use littleraft_core::Instant;
 const DELAY_MIN: Duration = Duration::from_secs(5);
 /// The minimum delay after a failed snapshot, because the next one will probably fail too.
 const DELAY_AFTER_FAILURE: Duration = Duration::from_secs(60);
+/// The delay is at least this many times the duration of the last snapshot.
+const DURATION_FACTOR: u32 = 20;
 /// The budget of a process for these snapshots: the time between two, and the rate of writing.
 const DELAY_PER_SNAPSHOT: Duration = Duration::from_millis(50);
 const BYTES_PER_SECOND: f64 = (256 << 10) as f64;
@@ -25,41 +27,53 @@ pub(super) const STOP_BYTES_MAX: usize = 256 << 20;
 pub(super) struct UnsavedChanges {
     /// The index of the last change that has been recorded.
     last: u64,
+    first: Option<FirstChange>,
+    /// The delay that the outcome of the last snapshot requires.
+    min_delay: Duration,
     /// Counts the replicas of the process that have unsaved changes, plus one.
     process: Weak<()>,
-    /// When their snapshot is due, and this replica's reference in that count.
-    waiting: Option<(Instant, Option<Arc<()>>)>,
+}
+
+struct FirstChange {
+    at: Instant,
+    /// The number of replicas that had unsaved changes at that time, including this one.
+    replicas: u32,
+    _counted: Option<Arc<()>>,
 }
 
 impl UnsavedChanges {
     /// `process` is set if other replicas share this one's disk.
     pub(super) fn new(process: Option<&Arc<()>>) -> Self {
-        Self { last: 0, process: process.map(Arc::downgrade).unwrap_or_default(), waiting: None }
+        let process = process.map(Arc::downgrade).unwrap_or_default();
+        Self { last: 0, first: None, min_delay: DELAY_MIN, process }
     }
 
-    /// Records the index of the last change of a state of about `bytes`.
-    pub(super) fn record(&mut self, index: u64, bytes: usize, has_failed: bool, now: Instant) {
-        if index > self.last && self.waiting.is_none() {
-            let replicas = self.process.strong_count().max(1);
-            let min = if has_failed { DELAY_AFTER_FAILURE } else { DELAY_MIN };
-            self.waiting = Some((now + delay(bytes, replicas).max(min), self.process.upgrade()));
+    /// Records the index of the last change, and returns whether it is the first unsaved one.
+    pub(super) fn record_change(&mut self, index: u64, now: impl FnOnce() -> Instant) -> bool {
+        let is_first = index > self.last && self.first.is_none();
+        if is_first {
+            let replicas = self.process.strong_count().max(1) as u32;
+            self.first = Some(FirstChange { at: now(), replicas, _counted: self.process.upgrade() });
         }
         self.last = index;
+        is_first
     }
 
-    /// Returns when a snapshot is due.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.waiting.as_ref().map(|(deadline, _)| *deadline)
+    /// Records the duration of a snapshot, or `None` if it has failed.
+    pub(super) fn record_snapshot(&mut self, duration: Option<Duration>) {
+        let delay = duration.map_or(DELAY_AFTER_FAILURE, |duration| DURATION_FACTOR * duration);
+        self.min_delay = delay.max(DELAY_MIN);
     }
 
     /// Records that a snapshot includes all changes so far.
     pub(super) fn clear(&mut self) {
-        self.waiting = None;
+        self.first = None;
     }
-}
 
-/// Returns the delay with which this many `replicas` stay within the budget of their process.
-fn delay(bytes: usize, replicas: usize) -> Duration {
-    let own = DELAY_PER_SNAPSHOT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
-    own * replicas as u32
+    /// Returns when a state of `bytes` is due for a snapshot.
+    pub(super) fn deadline(&self, bytes: usize) -> Option<Instant> {
+        let first = self.first.as_ref()?;
+        let cost = DELAY_PER_SNAPSHOT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
+        Some(first.at + self.min_delay.max(cost * first.replicas))
+    }
 }

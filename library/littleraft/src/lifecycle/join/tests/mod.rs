@@ -53,7 +53,11 @@ fn settings(id: u64) -> JoinSettings {
 fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -> Joiner {
     let mut settings = settings(id);
     adjust(&mut settings);
-    Joiner::new(Applicant { settings, id: member_id(id), is_witness: false, data }, 1, 1)
+    Joiner::new(
+        Applicant { settings, id: member_id(id), is_witness: false, version: 0, data },
+        1,
+        1,
+    )
 }
 
 fn with_data(id: u64, data: DiskContents) -> Joiner {

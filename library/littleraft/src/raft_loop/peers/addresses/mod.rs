@@ -23,6 +23,7 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,6 +51,8 @@ pub(crate) struct AddressBook {
     members: Vec<Member>,
     peers: BTreeMap<MemberId, Peer>,
     next_round: Option<Instant>,
+    /// Whether that round includes the learners, even if this replica is one too.
+    is_next_round_full: bool,
     intervals: Backoff,
     /// The interval between two rounds while all members respond.
     pub(crate) interval: Duration,
@@ -64,6 +67,7 @@ impl AddressBook {
             members: Vec::new(),
             peers: BTreeMap::new(),
             next_round: None,
+            is_next_round_full: false,
             intervals: Backoff::new(INTERVAL_MIN, PING_INTERVAL),
             interval: PING_INTERVAL,
         }
@@ -165,7 +169,7 @@ impl AddressBook {
             member
                 .is_some_and(|member| [member.role, member.next_role].contains(&Some(Role::Voter)))
         };
-        let pings_all = is_voter(self.id);
+        let pings_all = mem::take(&mut self.is_next_round_full) || is_voter(self.id);
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.recorded().is_some()) {
             if !(pings_all || is_voter(*id) || peer.is_in_doubt()) {
                 continue;
@@ -249,6 +253,12 @@ impl AddressBook {
         {
             self.schedule_round(now);
         }
+    }
+
+    /// Pings every member soon.
+    pub(crate) fn schedule_full_round(&mut self, now: Instant) {
+        self.is_next_round_full = true;
+        self.schedule_round(now);
     }
 
     /// Starts the next round now, or after the minimum interval if rounds are already frequent.

@@ -1,0 +1,122 @@
+//! Keeps a command out of the log until the cluster's state machine version allows it.
+//!
+//! The check is made here and not by the leader, whose binary may be too old to make it. The version
+//! never falls, so a command may pass as soon as this replica has committed the version that it
+//! needs. This replica may lag, however, so it rejects a command only after it has committed a read
+//! index (thesis §6.4). Later commands wait in the meantime, to keep their order.
+
+use std::collections::VecDeque;
+use std::mem;
+
+use littleraft_core::{Input, Instant, Raft, Rejection};
+
+use super::proposals::{PendingProposals, Submission};
+use crate::error::{ProposeError, Unavailable};
+use crate::raft_loop::shared_core::Core;
+
+pub(crate) struct VersionGate<R> {
+    /// The highest version that is known to be committed.
+    version: u32,
+    /// The commands that arrived before the current check began.
+    checked: Vec<Submission<R>>,
+    check: Check,
+    /// The later commands.
+    waiting: VecDeque<Submission<R>>,
+}
+
+/// The progress of the request for a read index.
+enum Check {
+    Idle,
+    /// The request has this number.
+    Sent(u64),
+    /// The commands are decided once this index is committed.
+    Confirmed(u64),
+    Rejected,
+}
+
+impl<R: Send + 'static> VersionGate<R> {
+    pub(crate) fn new() -> Self {
+        Self { version: 0, checked: Vec::new(), check: Check::Idle, waiting: VecDeque::new() }
+    }
+
+    pub(crate) fn version(&self) -> u32 {
+        self.version
+    }
+
+    /// Passes a command on to `proposals`, or holds it for [`release`](Self::release).
+    pub(crate) fn add(&mut self, command: Submission<R>, proposals: &mut PendingProposals<R>) {
+        if command.version <= self.version && self.checked.is_empty() && self.waiting.is_empty() {
+            proposals.add(command);
+        } else {
+            self.waiting.push_back(command);
+        }
+    }
+
+    /// Passes on or rejects the commands that can be decided, and starts a check for the others.
+    pub(crate) fn release(&mut self, core: &mut Core, proposals: &mut PendingProposals<R>) {
+        self.update_version(&core.raft);
+        if self.is_decided(&core.raft) {
+            self.finish_check(proposals);
+        }
+        if !matches!(self.check, Check::Idle) {
+            return;
+        }
+        let allowed = self.waiting.iter().take_while(|command| command.version <= self.version);
+        for command in self.waiting.drain(..allowed.count()) {
+            proposals.add(command);
+        }
+        if !self.waiting.is_empty() && core.raft.leader().is_some() {
+            let number = core.numbers.take();
+            core.step(Input::Read(number));
+            self.check = Check::Sent(number);
+            self.checked.extend(self.waiting.drain(..));
+        }
+    }
+
+    /// Records the answer to a request for a read index, if that request is the current check.
+    pub(crate) fn confirm(&mut self, number: u64, read_index: &Result<u64, Rejection>) {
+        if matches!(self.check, Check::Sent(sent) if sent == number) {
+            self.check = read_index.as_ref().map_or(Check::Rejected, |at| Check::Confirmed(*at));
+        }
+    }
+
+    /// Returns when [`release`](Self::release) is due.
+    pub(crate) fn deadline(&self, core: &Core) -> Option<Instant> {
+        self.is_decided(&core.raft).then_some(Instant::ZERO)
+    }
+
+    pub(crate) fn forget_expired(&mut self) {
+        self.checked.retain(|command| !command.ticket.is_over());
+        self.waiting.retain(|command| !command.ticket.is_over());
+    }
+
+    fn update_version(&mut self, raft: &Raft) {
+        // The committed membership is a copy, and never has a higher version than the newest one.
+        if raft.membership().version_of_state_machine() > self.version {
+            let committed = raft.committed_membership().membership;
+            self.version = self.version.max(committed.version_of_state_machine());
+        }
+    }
+
+    fn is_decided(&self, raft: &Raft) -> bool {
+        match self.check {
+            Check::Idle | Check::Sent(_) => false,
+            Check::Confirmed(index) => index <= raft.commit_index(),
+            Check::Rejected => true,
+        }
+    }
+
+    fn finish_check(&mut self, proposals: &mut PendingProposals<R>) {
+        let is_confirmed = !matches!(mem::replace(&mut self.check, Check::Idle), Check::Rejected);
+        for command in self.checked.drain(..) {
+            let (needed, current) = (command.version, self.version);
+            if needed <= current {
+                proposals.add(command);
+            } else if is_confirmed {
+                proposals.reject(command, ProposeError::TooNew { needed, current });
+            } else {
+                proposals.reject(command, Unavailable::Busy.into());
+            }
+        }
+    }
+}
