@@ -5,6 +5,8 @@ use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::{env, fs, str};
 
+use miniz_oxide::inflate::decompress_to_vec_zlib;
+
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures");
 const FIXTURE_BYTES_MAX: usize = 100 << 10;
 /// The number of bytes on one line of a fixture.
@@ -26,6 +28,12 @@ pub fn release_texts(name: &str, create: impl FnOnce() -> String) -> Vec<String>
     let texts: Vec<_> = paths.filter(|path| path.exists()).map(read).collect();
     assert!(!texts.is_empty(), "no release has the fixture {name}");
     texts
+}
+
+/// Returns the text of the fixture `name` in the directory `release`.
+pub fn release_text(release: &str, name: &str) -> String {
+    let path = Path::new(ROOT).join(release).join(format!("{name}.txt"));
+    fs::read_to_string(path).expect("fixture should be readable")
 }
 
 /// Describes the files in `dir`. Each file has a line with its name, followed by lines with its
@@ -61,7 +69,8 @@ fn pack_bytes(mut bytes: &[u8]) -> String {
     text
 }
 
-/// Creates the files that [`pack_files`] has described in `dir`.
+/// Creates the files that [`pack_files`] has described in `dir`. A line may also have the digits
+/// of a zlib stream, which `testing/upgrade/write-fixtures` writes.
 pub fn unpack_files(text: &str, dir: &Path) {
     for description in text.split("file ").skip(1) {
         let (name, lines) = description.split_once('\n').expect("name should end its line");
@@ -76,6 +85,9 @@ fn unpack_bytes(lines: &str, mut file: fs::File) -> std::io::Result<()> {
     for line in lines.lines() {
         if let Some(count) = line.strip_prefix("zeros ") {
             file.seek(SeekFrom::Current(count.parse().expect("count should be a number")))?;
+        } else if let Some(digits) = line.strip_prefix("zlib ") {
+            let bytes = decompress_to_vec_zlib(&from_hex(digits));
+            file.write_all(&bytes.expect("fixture should be a zlib stream"))?;
         } else {
             file.write_all(&from_hex(line))?;
         }

@@ -6,6 +6,7 @@ mod backup;
 mod commands;
 mod fixture;
 mod groups;
+mod killed;
 mod limits;
 mod metrics;
 mod probes;

@@ -76,7 +76,7 @@ fn hosts() -> Hosts {
     hosts
 }
 
-fn unpacked(fixture: &str) -> Hosts {
+pub fn unpacked(fixture: &str) -> Hosts {
     let hosts = hosts();
     unpack_files(fixture, &hosts.path(""));
     hosts
