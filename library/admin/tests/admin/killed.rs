@@ -3,8 +3,10 @@
 
 use std::fs;
 
+use littleraft::internal::{settings_hash, token_hash};
 use littleraft::membership::ReplicaId;
 use littleraft::request::{ProposeOptions, RequestId};
+use littleraft_core::Member;
 use littleraft_test_support::fixtures::release_text;
 use littleraft_test_support::until_some;
 use serde::de::DeserializeOwned;
@@ -12,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::fixture::account::Account;
 use crate::fixture::diary::{Diary, Note};
 use crate::fixture::machines::{App, Counter};
-use crate::fixture::{Hosts, Node, admin, pin_leader, serve, settle, wait};
+use crate::fixture::{Hosts, Node, address, admin, pin_leader, serve, settle, wait};
 use crate::releases::unpacked;
 use crate::restore::restore;
 
@@ -67,7 +69,24 @@ fn keep_admin_port(release: &str) {
     let node = start_diary(&hosts);
     wait(node.read(|_| ()));
     let member = node.status().membership.member(node.id()).unwrap().clone();
-    assert_eq!((member.admin_port, member.metadata.as_str()), (Some(port), ""));
+    // Format 12 has the port in the metadata. An endpoint announces it again at each start.
+    let expected = match release {
+        "format-12" => (None, format!("admin={port}")),
+        _ => (Some(port), String::new()),
+    };
+    assert_eq!((member.admin_port, member.metadata), expected);
+}
+
+/// The hash keeps a sole initial member from bootstrapping a second cluster after a disk loss.
+#[test]
+fn cluster_of_format_12_gets_the_current_settings_hash_and_excludes_0_3_0() {
+    let hosts = unpacked(&release_text("format-12", "killed-service"));
+    let node = start_diary(&hosts);
+    let hash = settings_hash(token_hash(&hosts.config.token), &[Member::voter(1, address(1))]);
+    node.await_status(|status| {
+        let membership = status.stored_membership();
+        (membership.settings_hash, membership.min_release) == (hash, Some((0, 4)))
+    });
 }
 
 fn restore_service(release: &str) {

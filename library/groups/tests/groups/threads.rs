@@ -99,7 +99,9 @@ fn corrupt_log_is_repaired_in_its_group_only() {
     let mut bytes = fs::read(&segment).unwrap();
     let at = bytes.windows(9).position(|window| window == b"corrupted").unwrap();
     bytes[at] ^= 1;
-    fs::write(segment, bytes).unwrap();
+    fs::write(&segment, bytes).unwrap();
+    // The snapshot of the stop would allow a local repair.
+    fs::remove_dir_all(segment.with_file_name("snapshots")).unwrap();
 
     let third = hosts.start::<Journal>(hosts.options(3), 2);
     assert!(contains(&third, 0, "later") && contains(&third, 1, "to be corrupted"));

@@ -18,8 +18,12 @@ pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
 }
 
 /// Hashes a token and members, each of which counts with the given id.
-pub(crate) fn hash_members<'a>(token_hash: u64, members: impl IntoIterator<Item = (ReplicaId, &'a Member)>) -> u64 {
-    let normalize = |(id, member): (_, &Member)| (id, canonical_address(&member.address), member.witness);
+pub(crate) fn hash_members<'a>(
+    token_hash: u64,
+    members: impl IntoIterator<Item = (ReplicaId, &'a Member)>,
+) -> u64 {
+    let normalize =
+        |(id, member): (_, &Member)| (id, canonical_address(&member.address), member.witness);
     let mut members: Vec<_> = members.into_iter().map(normalize).collect();
     members.sort();
     hash(&(token_hash, members).to_bytes())

@@ -15,9 +15,10 @@ pub(crate) fn next_change(membership: &Membership) -> Option<Change> {
     // The hash of a sole initial member used to include its id. With that hash, the cluster would
     // not keep this member from bootstrapping a second one after it has lost its disk.
     let token = membership.token_hash;
-    let founder = membership.members.iter().find(|member| {
-        hash_members(token, [(member.id, *member)]) == membership.settings_hash
-    })?;
+    let founder = membership
+        .members
+        .iter()
+        .find(|member| hash_members(token, [(member.id, *member)]) == membership.settings_hash)?;
     let hash = settings_hash(token, std::slice::from_ref(founder));
     Some(Change::SetSettings(founder.id, founder.address.clone(), token, hash))
 }

@@ -160,9 +160,12 @@ fn library_state_is_corrupt_only_if_its_checksum_is_invalid() {
     };
     let intact = library_state(&base, &Sessions::default()).0;
     for at in 0..intact.len() {
-        let mut changed = intact.to_vec();
-        changed[at] ^= 1;
-        assert!(error(changed).corruption().is_some(), "byte {at}");
+        // No change makes it look like format 12, which has no checksum.
+        for bits in 1..=u8::MAX {
+            let mut changed = intact.to_vec();
+            changed[at] ^= bits;
+            assert!(error(changed).corruption().is_some(), "byte {at}, bits {bits:b}");
+        }
         assert!(error(vec![0; at]).corruption().is_some(), "{at} zeros");
     }
     let newer = error([UNDECODABLE, &crc32c::crc32c(UNDECODABLE).to_le_bytes()].concat());

@@ -1,5 +1,6 @@
 //! A release that changes `apply` must not change the effect of earlier commands.
 
+use std::sync::mpsc;
 use std::time::Duration;
 
 use littleraft::status::Event;
@@ -96,7 +97,7 @@ fn new_member_receives_a_durable_state_from_a_restarted_leader() {
     stop(replicas);
     let _replicas = [1, 2, 3].map(start);
 
-    let (sender, snapshots) = std::sync::mpsc::channel();
+    let (sender, snapshots) = mpsc::channel();
     let builder: Builder<Store> = hosts.joining(4, 1).observer(move |event| {
         if matches!(event, Event::SnapshotReceived { .. }) {
             sender.send(()).unwrap();

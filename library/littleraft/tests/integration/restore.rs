@@ -1,9 +1,13 @@
 //! Bootstrapping a new cluster from a backup.
 
-use littleraft::Replica;
+use std::io;
+
 use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
-use littleraft::raw::{DurableStateMachine, Encoding};
+use littleraft::raw::{
+    Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
+};
+use littleraft::{Context, Replica};
 use littleraft_admin::offline::internal::Cause;
 use littleraft_admin::offline::{Restoration, restore_cluster};
 use littleraft_core::join::JoinRejection;
@@ -30,6 +34,60 @@ fn restore(hosts: &Hosts, id: u64, count: u64, backup: &str) -> u64 {
     let (position, library) = restoration.machine_at();
     store.commit(position, &library).unwrap();
     cluster
+}
+
+/// A release of the store that declares a version, and responds with that of the cluster.
+struct Versioned(Store);
+
+impl RawStateMachine for Versioned {
+    type Kind = Durable;
+    type Command = u64;
+    type Response = u32;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<u64> = Store::COMMAND_ENCODING;
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, add: u64, context: &Context) -> io::Result<u32> {
+        self.0.apply(add, context).map(|_| context.version)
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()> {
+        self.0.restore(snapshot)
+    }
+}
+
+impl DurableStateMachine for Versioned {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
+        self.0.commit(position, library)
+    }
+
+    fn last_persisted(&self) -> Option<(LogId, LibraryState)> {
+        self.0.last_persisted()
+    }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        self.0.is_empty()
+    }
+}
+
+/// The application's own backup does not record a version.
+#[test]
+fn restored_state_gets_the_version_of_the_binaries() {
+    let hosts = Hosts::new();
+    // The third member receives a snapshot instead.
+    for id in 1..=2 {
+        restore(&hosts, id, 3, "backup");
+    }
+    let replicas = [1, 2, 3].map(|id| {
+        let open = |dir: &_| Store::open(dir, Mode::Buffered).map(Versioned);
+        hosts.track(with_token(hosts.initial(id, 3), TOKEN).start_durable(open).unwrap())
+    });
+    assert_eq!(replicas.map(|replica| wait(replica.propose(1))), [Ok(2), Ok(2), Ok(2)]);
 }
 
 /// Starts one of three initial members.

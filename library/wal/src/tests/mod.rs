@@ -5,6 +5,7 @@ mod corrupt_prefix;
 mod crash;
 mod disk;
 mod faults;
+mod format_12;
 mod harness;
 mod identity;
 mod neighboring_versions;

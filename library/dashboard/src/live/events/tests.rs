@@ -70,7 +70,14 @@ fn members() -> Membership {
 
 fn is_routine(event: &Event) -> bool {
     use Event::{Received, RoundTrip, Sent, SnapshotTaken, Unreachable};
-    matches!(event, RoundTrip { .. } | Sent { .. } | Received { .. } | Unreachable { .. } | SnapshotTaken { .. })
+    matches!(
+        event,
+        RoundTrip { .. }
+            | Sent { .. }
+            | Received { .. }
+            | Unreachable { .. }
+            | SnapshotTaken { .. }
+    )
 }
 
 fn all_events() -> Vec<Event> {

@@ -53,7 +53,8 @@ impl UnsavedChanges {
         let is_first = index > self.last && self.first.is_none();
         if is_first {
             let replicas = self.process.strong_count().max(1) as u32;
-            self.first = Some(FirstChange { at: now(), replicas, _counted: self.process.upgrade() });
+            self.first =
+                Some(FirstChange { at: now(), replicas, _counted: self.process.upgrade() });
         }
         self.last = index;
         is_first
