@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The API and the fixtures are compared with those of the last release's tag.
+          # `.ci/check-semver` needs the commit of the last release, and all later ones.
           fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
