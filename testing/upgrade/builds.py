@@ -10,12 +10,12 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 FORMER = (ROOT / ".ci/former-version").read_text().strip()
 PACKAGE = "testing/upgrade"
+ENVIRONMENT = {"CARGO_BUILD_BUILD_DIR": str(ROOT / "target"), **os.environ}
 
 
 def cargo_build(workspace: Path, target: Path, *arguments: str) -> Path:
     """Builds in the common build directory, and returns the directory of the binaries."""
-    environment = {"CARGO_BUILD_BUILD_DIR": str(ROOT / "target"), **os.environ}
-    subprocess.run(["cargo", "build", "--target-dir", target, *arguments], cwd=workspace, env=environment, check=True)
+    subprocess.run(["cargo", "build", "--target-dir", target, *arguments], cwd=workspace, env=ENVIRONMENT, check=True)
     return target / "debug"
 
 
@@ -34,6 +34,15 @@ def extract(commit: str, directory: Path, *paths: str) -> None:
     subprocess.run(["tar", "-xm", "-C", directory], input=archive, check=True)
 
 
+def with_version_suffix(manifest: str, suffix: str) -> str:
+    """Gives the crates of a workspace a distinct version, which still matches `=0.3.0`.
+
+    All workspaces share a build directory, so that third-party crates are built only once. With
+    the same version, Cargo would mistake the artifacts of one copy of our crates for another's.
+    """
+    return re.sub(r'(?m)^(version = "[^"]*)', rf"\1+{suffix}", manifest, count=1)
+
+
 def export(commit: str) -> Path:
     """Returns a directory with the source of a commit."""
     source = ROOT / "target/former" / commit
@@ -41,12 +50,8 @@ def export(commit: str) -> Path:
         partial = source.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         extract(commit, partial)
-        # All commits share a build directory, so that third-party crates are built only once. Our
-        # crates need a distinct version, because Cargo would otherwise reuse the artifacts of
-        # another commit. Requirements such as `=0.3.0` ignore the suffix.
         for manifest in [partial / "Cargo.toml", server_workspace(partial) / "Cargo.toml"]:
-            text = re.sub(r'(?m)^(version = "[^"]*)', rf"\1+{commit}", manifest.read_text(), count=1)
-            manifest.write_text(text)
+            manifest.write_text(with_version_suffix(manifest.read_text(), commit))
         partial.rename(source)
     return source
 
@@ -64,8 +69,8 @@ def build_server(commit: str) -> Path:
     return server
 
 
-def build_programs(commit: str, names: list[str], shared_files: dict[str, str] | None = None) -> Path:
-    """Builds binaries of this package or of `littleraft-admin` with the library of a commit.
+def build_package(commit: str, arguments: list[str], shared_files: dict[str, str] | None = None) -> Path:
+    """Builds this package with the library of a commit, and returns the directory of the binaries.
 
     `shared_files` has the paths and the contents of files outside this package that the binaries include.
     """
@@ -82,8 +87,7 @@ def build_programs(commit: str, names: list[str], shared_files: dict[str, str] |
     workspace = (source / "Cargo.toml").read_text()
     if PACKAGE not in workspace:
         (source / "Cargo.toml").write_text(workspace.replace("members = [", f'members = ["{PACKAGE}",', 1))
-    binaries = [f"--bin={name}" for name in names]
-    return cargo_build(source, source / "target", "-p", "littleraft-upgrade", "-p", "littleraft-admin", *binaries)
+    return cargo_build(source, source / "target", "-p", "littleraft-upgrade", *arguments)
 
 
 if __name__ == "__main__":
