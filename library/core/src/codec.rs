@@ -6,7 +6,8 @@
 //!
 //! Payloads are slices of the input, which is passed to the decoders as their context. A type that
 //! contains a payload therefore declares `#[cbor(context_bound = "AsRef<Bytes>")]`.
-//! Fields of type `Bytes`, `Arc<[T]>` and `Duration` must use the functions in this module.
+//! Fields of type `Bytes`, `Arc<[T]>` and `Duration` must use the functions in this module, and
+//! so must an `Option` field that contains an enum at any depth.
 
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -216,6 +217,20 @@ pub mod nanos {
     /// Decodes a duration.
     pub fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Duration, decode::Error> {
         decoder.u64().map(Duration::from_nanos)
+    }
+}
+
+/// Decodes an `Option` field that contains an enum at any depth.
+///
+/// A derived decoder reads such a field as `None` if it has an unknown variant, which would alter
+/// the data of a newer version. This function returns an error that the decoder does not suppress.
+pub fn optional<'a, C, T: Decode<'a, C>>(
+    decoder: &mut Decoder<'a>,
+    source: &mut C,
+) -> Result<Option<T>, decode::Error> {
+    match decoder.decode_with(source) {
+        Err(error) if error.is_unknown_variant() => Err(decode::Error::message(error)),
+        result => result,
     }
 }
 

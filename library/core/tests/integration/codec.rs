@@ -615,7 +615,7 @@ fn errors_name_the_unknown_value() {
     assert!(error.contains("expected tag 14"), "{error}");
 }
 
-/// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove a member.
+/// `minicbor` would read an unknown role as `None`, and then skip the next field.
 #[test]
 fn unknown_role_is_rejected() {
     let member = Member::voter(2, "b").to_bytes();
@@ -623,7 +623,9 @@ fn unknown_role_is_rejected() {
     for role in [6, 7] {
         let mut member = member.to_vec();
         member[role] = 2;
-        assert!(Member::from_bytes(member.into()).is_err());
+        let error = Member::from_bytes(member.into()).unwrap_err();
+        let expected = format!("unknown enum variant 2 at position {role}");
+        assert!(error.to_string().ends_with(&expected), "{error}");
     }
 }
 

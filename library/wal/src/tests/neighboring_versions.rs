@@ -21,7 +21,7 @@ const NOTE: &str = "a new field";
 struct NextWriteHeader {
     #[n(0)]
     hard_state: HardState,
-    #[n(1)]
+    #[cbor(n(1), decode_with = "codec::optional")]
     base: Option<SnapshotMeta>,
     #[n(2)]
     entry_count: usize,

@@ -418,6 +418,20 @@ fn unknown_command_stops_the_replica() {
     assert!(error.to_string().contains("1@1"), "{error}");
 }
 
+/// Protobuf decodes an operation of a newer version as an empty one.
+#[test]
+fn unknown_operation_of_a_transaction_stops_the_replica() {
+    let unknown = TxnRequest { failure: vec![RequestOp { request: None }], ..Default::default() };
+    let op = RequestOp { request: Some(Request::RequestTxn(unknown.clone())) };
+    let nested = TxnRequest { success: vec![op], ..Default::default() };
+    for command in [unknown, nested].map(Kind::Txn) {
+        let mut store = TestStore::in_memory();
+        assert_eq!(store.apply_only(command).map(drop), Err(Rejection::Corrupt));
+        let error = store.inner.commit(LogId::new(1, 1), &LibraryState::default()).unwrap_err();
+        assert!(error.to_string().contains("unrecognized operation"), "{error}");
+    }
+}
+
 /// Long scans must not overlap, because a write has to wait for all index scans in progress.
 #[test]
 fn long_scans_run_one_at_a_time() {

@@ -5,6 +5,7 @@ mod cited_tests;
 mod code;
 mod guides;
 mod operations;
+mod optional_enums;
 mod paper;
 mod repository;
 mod size;
