@@ -73,13 +73,13 @@ fn encode(state: &impl Serialize, out: impl Write) -> io::Result<()> {
     out.flush()
 }
 
-pub(crate) fn decode<M: DeserializeOwned>(input: impl Read) -> io::Result<M> {
-    deserialize(BufReader::new(input), STATE_DEPTH_MAX)
+pub(crate) fn decode<M: Serialize + DeserializeOwned>(input: impl Read) -> io::Result<M> {
+    deserialize(rmp_serde::Deserializer::new(BufReader::new(input)), STATE_DEPTH_MAX)
 }
 
 /// Checks that a snapshot can be decoded, because the log is compacted once it is saved. If the
 /// check fails, no checksum is written and the snapshot is discarded.
-fn verify<M: DeserializeOwned>(input: impl Read) -> io::Result<M> {
+fn verify<M: Serialize + DeserializeOwned>(input: impl Read) -> io::Result<M> {
     decode(input).map_err(|error| {
         io::Error::other(format!("the serialized state cannot be decoded: {error}"))
     })

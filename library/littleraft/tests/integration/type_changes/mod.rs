@@ -1,4 +1,4 @@
-//! Checks the guide's table of type changes. Each ends with equal states, or with a named error.
+//! Checks the documented table of type changes. Each ends with equal states, or with a named error.
 
 mod attributes;
 mod releases;
@@ -13,11 +13,11 @@ use crate::common::hosts::{Hosts, await_stop, read};
 use crate::common::log::is_compacted;
 use crate::common::{VirtualTime, short_timing, stop, test_builder, until, until_some, wait};
 
-const GUIDE: &str = include_str!("../../../guide/state-machine.md");
+const TABLE: &str = include_str!("../../../doc/type-changes.md");
 const CHANGED_DEFAULT: &str = "Change the `Default` of the state";
 const FIRST_BALANCE: u64 = 100;
 
-/// A row of the guide's table, with the command that each release proposes.
+/// A row of the table, with the command that each release proposes.
 struct Change {
     name: &'static str,
     old: Old,
@@ -28,13 +28,13 @@ struct Change {
 
 const CHANGES: &[Change] = &[
     Change {
-        name: "Add a field as above",
+        name: "Add an optional field",
         old: Old::AddField {},
         new: New::AddField { bonus: None },
         culprits: &[],
     },
     Change {
-        name: "Add a field, and use it",
+        name: "Add an optional field, and use it",
         old: Old::AddField {},
         new: New::AddField { bonus: Some(7) },
         culprits: &["bonus"],
@@ -164,7 +164,7 @@ fn check_row(change: &Change, takes_snapshots: bool) {
         rolling = "either stops".into();
     }
     let row = format!("| {} | {rolling} | {restart} | {rollback} |", change.name);
-    assert!(GUIDE.contains(&row), "the guide lacks {row}");
+    assert!(TABLE.contains(&row), "the table lacks {row}");
 }
 
 fn describe(change: &Change, result: Result<(), Failure>) -> String {
