@@ -6,15 +6,16 @@ use bytes::Bytes;
 use littleraft_core::join::{JoinOutcome, JoinReply};
 use littleraft_core::message::{AppendEntries, Body};
 use littleraft_core::{
-    Codec, Entry, EntryKind, HardState, Identity, LogId, MemberId, Membership, Message, ReplicaId,
-    SnapshotMeta, Write,
+    ClusterTime, Codec, Entry, EntryKind, HardState, Identity, LogId, MemberId, Membership,
+    Message, ReplicaId, SnapshotMeta, Write,
 };
 use littleraft_wal::Disk;
 
 use super::fixture::{
-    Node, SECOND, Settings, Store, TestDisk, WorkerEnv, command, empty_append, heartbeat, id,
-    initial_snapshot_meta, snapshot_at,
+    Journal, Node, SECOND, Settings, Store, Tasks, TestDisk, WorkerEnv, command, empty_append,
+    heartbeat, id, initial_snapshot_meta, snapshot_at,
 };
+use crate::Replica;
 use crate::raw::LibraryState;
 use crate::state_machine::session::table::{Sessions, library_state};
 use crate::storage::reconcile::persisted_meta;
@@ -117,9 +118,8 @@ fn newer_snapshot_is_kept_even_if_the_log_is_corrupt() {
     assert_stopped_without_repair(&node, UNKNOWN_FORMAT);
 }
 
-#[test]
-fn repair_checks_the_committed_membership_before_it_moves_data() {
-    let mut node = start_corrupt((0, 3));
+/// Admits the node to a cluster that needs a newer release, and checks that it stops.
+fn admit_to_newer_cluster(node: &mut Node) {
     let (_, request) = node.sent.try_recv().unwrap();
     let mut committed = SnapshotMeta { membership: needing((99, 0)), ..snapshot_at(5, 1) };
     committed.membership.members[0].directory_id = Some(request.from.directory_id);
@@ -129,17 +129,25 @@ fn repair_checks_the_committed_membership_before_it_moves_data() {
     node.deliver(Message { to: request.from, body, ..heartbeat() });
     let reason = node.status().stopped.expect("replica should have stopped").to_string();
     assert!(reason.contains(OUTDATED), "{reason}");
+}
+
+#[test]
+fn repair_checks_the_committed_membership_before_it_moves_data() {
+    let mut node = start_corrupt((0, 3));
+    admit_to_newer_cluster(&mut node);
     let names = node.disk.list(&node.disk.repairer().dir).unwrap();
     assert!(!names.iter().any(|name| name == "corrupt"), "{names:?}");
 }
 
 #[test]
 fn join_checks_the_committed_membership() {
-    let disk = TestDisk::default();
-    let committed = SnapshotMeta { membership: needing((99, 0)), ..SnapshotMeta::default() };
-    let error = disk.open_storage(OWN).enter(1, &committed).unwrap_err();
-    assert!(error.to_string().contains(OUTDATED), "{error}");
-    assert_eq!(disk.open_storage(OWN).identity.joined_cluster(), None);
+    let builder = Replica::builder(1).address("1").join(["2"]);
+    let tasks = Tasks::new(1, Duration::ZERO);
+    let mut node =
+        Node::new(builder, Journal::default, TestDisk::default(), &Settings::default(), tasks);
+    node.run();
+    admit_to_newer_cluster(&mut node);
+    assert_eq!(node.disk.open_storage(OWN).identity.joined_cluster(), None);
 }
 
 #[test]
@@ -158,7 +166,9 @@ fn library_state_is_corrupt_only_if_its_checksum_is_invalid() {
             Store { committed: (base.position, LibraryState(bytes.into())), ..Store::default() };
         persisted_meta(&store, &base).unwrap_err()
     };
-    let intact = library_state(&base, &Sessions::default()).0;
+    let mut sessions = Sessions::default();
+    sessions.advance_time(1, ClusterTime::from_nanos(1 << 60));
+    let intact = library_state(&base, &sessions).0;
     for at in 0..intact.len() {
         // No change makes it look like format 12, which has no checksum.
         for bits in 1..=u8::MAX {
