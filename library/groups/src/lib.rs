@@ -45,6 +45,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `groups` | Each method that the application calls. |
+//! | `upgrade` | Raises the state machine version of all groups. |
 //! | `node` | The state of a running host, and its background task. |
 //! | `leaders` | Spreads the leaders over the hosts. |
 //! | `transport` | The shared connections, and the detection of failed hosts. |
