@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use littleraft_core::{Entry, Membership, Restored, SnapshotMeta};
+use littleraft_core::{Entry, LogId, Membership, Restored, SnapshotMeta};
 
 use super::Storage;
 use crate::error::{FatalCause, StartError, StorageError};
@@ -31,8 +31,14 @@ pub(crate) fn reconcile<M: RawStateMachine>(
         return Ok((restored.base.clone(), Sessions::default()));
     }
     let (own, own_sessions) = persisted_meta(machine, &restored.base)?;
-    let (mut at, sessions) = if needs_snapshot(machine, &own, storage) {
-        restore_newest(machine, storage)?.unwrap_or((own, own_sessions))
+    if M::Kind::last_persisted(machine).is_some()
+        && let Some(lost) =
+            storage.files.skipped.iter().find(|lost| lost.index > own.position.index)
+    {
+        return Err(unrepeatable_restore(*lost).into());
+    }
+    let (mut at, sessions) = if let Some(base) = needed_snapshot(&own, storage) {
+        (base.clone(), restore_snapshot(machine, base, storage)?)
     } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
         return Err(FatalCause::ExistingState.into());
     } else {
@@ -66,6 +72,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     if !is_in_log {
         storage.reset_log(&at)?;
     }
+    storage.files.remove_skipped()?;
     let hard_state = &mut storage.restored.hard_state;
     hard_state.commit_index = hard_state.commit_index.max(applied);
     Ok((at, sessions))
@@ -172,44 +179,41 @@ pub fn persisted_meta<M: RawStateMachine>(
     }
 }
 
-/// Returns whether the newest snapshot must replace the state machine's `own` state. A durable
-/// state machine replays the log instead if that connects its state to the snapshot.
-fn needs_snapshot<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, storage: &Storage) -> bool {
-    let Some(newest) = storage.snapshot.as_ref() else {
-        return false;
-    };
-    let is_ahead = newest.position.index > own.position.index;
-    let log = &storage.restored;
-    let own_is_in_log = own.position.index >= log.base.position.index;
-    let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
+/// Returns the newest intact snapshot, if it must replace the state machine's `own` state.
+///
+/// Replaying the log instead is not safe even if it reaches the snapshot, because a durable state
+/// machine may already have stored the snapshot's contents without committing its position.
+fn needed_snapshot<'a>(own: &SnapshotMeta, storage: &'a Storage) -> Option<&'a SnapshotMeta> {
     // A snapshot that ends before the start of the log cannot be used, so keep the state unchanged.
-    let is_followed = newest.position.index >= log.base.position.index;
-    is_ahead
-        && is_followed
-        && (M::Kind::last_persisted(machine).is_none() || !own_is_in_log || !log_reaches)
+    let index_min = storage.restored.base.position.index.max(own.position.index + 1);
+    storage.snapshot.as_ref().filter(|newest| newest.position.index >= index_min)
 }
 
-/// Restores the newest snapshot. The storage has already skipped corrupt ones.
-fn restore_newest<M: RawStateMachine>(
+fn restore_snapshot<M: RawStateMachine>(
     machine: &mut M,
+    base: &SnapshotMeta,
     storage: &Storage,
-) -> Result<Option<(SnapshotMeta, Sessions)>, StartError> {
-    let Some(base) = storage.snapshot.as_ref() else {
-        return Ok(None);
-    };
+) -> Result<Sessions, StartError> {
     let stream = storage.files.open(base.position)?;
-    let sessions = match snapshot_format::restore(machine, stream) {
+    let sessions = snapshot_format::restore(machine, stream).map_err(|error| {
         // The snapshot refers to staged data that no longer exists.
-        Err(error)
-            if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() =>
-        {
-            return Ok(None);
+        if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() {
+            unrepeatable_restore(base.position)
+        } else {
+            FatalCause::restore(error)
         }
-        restored => restored.map_err(FatalCause::restore)?,
-    };
+    })?;
     M::Kind::commit(machine, base.position, &library_state(base, &sessions))
         .map_err(FatalCause::restore)?;
-    Ok(Some((base.clone(), sessions)))
+    Ok(sessions)
+}
+
+fn unrepeatable_restore(snapshot: LogId) -> FatalCause {
+    let text = format!(
+        "the snapshot at {snapshot} is missing or corrupt, and the state may already contain its \
+         data"
+    );
+    FatalCause::UnusableState(text.into())
 }
 
 /// Returns the membership in effect at the end of the log.

@@ -18,15 +18,13 @@ pub struct SnapshotFiles {
     store: SnapshotStore,
     /// The corruption in the newest snapshot, if no intact one covers the compacted entries.
     corruption: Option<Corruption>,
+    /// The newer snapshots that were corrupt or unreadable at startup.
+    pub(super) skipped: Vec<LogId>,
 }
 littleraft_core::impl_debug!(SnapshotFiles);
 
 impl SnapshotFiles {
     /// Returns the files, and the newest intact snapshot.
-    ///
-    /// Newer snapshots that are corrupt or unreadable are deleted, so that they do not count toward
-    /// the two retained ones. If no intact snapshot covers the compacted entries, nothing is
-    /// deleted.
     pub(super) fn recover(
         store: SnapshotStore,
         log: &Restored,
@@ -48,13 +46,14 @@ impl SnapshotFiles {
             }
             tracing::error!(%error, "skipping unreadable snapshot");
         }
-        if is_covered {
-            for position in skipped {
-                store.remove(position)?;
-            }
-        }
         let corruption = found.corrupt.into_iter().next().filter(|_| !is_covered);
-        Ok((Self { store, corruption }, newest))
+        Ok((Self { store, corruption, skipped }, newest))
+    }
+
+    /// Deletes the skipped snapshots, so that they do not count toward the two retained ones.
+    pub(super) fn remove_skipped(&mut self) -> Result<(), StorageError> {
+        let mut skipped = self.skipped.drain(..);
+        skipped.try_for_each(|position| self.store.remove(position)).map_err(snapshot_failed)
     }
 
     /// Writes a view, and atomically makes it durable and visible.

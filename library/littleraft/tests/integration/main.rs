@@ -30,6 +30,7 @@ mod history;
 mod idle;
 mod import;
 mod initial_state;
+mod interrupted_restore;
 mod io_errors;
 mod joining;
 mod leadership;
