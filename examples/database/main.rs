@@ -35,6 +35,7 @@
 //! of all replicas while SQLite compiles it. Serve only trusted clients. This program has no
 //! authentication, so it listens only on loopback, with Raft on ports 7211 to 7213.
 
+mod digest;
 mod sql;
 mod store;
 #[cfg(test)]

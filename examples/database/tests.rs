@@ -323,3 +323,23 @@ fn corruption_is_not_a_response() {
     fs::write(path, "").unwrap();
     assert_eq!(Database::open(dir.path()).unwrap_err().kind(), ErrorKind::InvalidData);
 }
+
+#[test]
+fn digest_reveals_a_changed_row_and_survives_a_restart() {
+    let mut fixtures = [Fixture::new(), Fixture::new()];
+    let fill = format!("{ENDLESS} INSERT INTO t SELECT i + 1 FROM n LIMIT 999");
+    let quoted = r#"CREATE TABLE "a""b" (x PRIMARY KEY) WITHOUT ROWID"#;
+    fixtures.iter_mut().for_each(|fixture| drop(fixture.execute(&[&fill, quoted]).unwrap()));
+    let [intact, edited] = &mut fixtures;
+    assert_eq!(Database::open(intact.dir.path()).unwrap().digest(), edited.database.digest());
+
+    edited.execute(&["UPDATE t SET x = -x WHERE rowid = 400"]).unwrap();
+    let differs_after = |number: u32| {
+        let [first, second] = fixtures.each_mut().map(|fixture| {
+            fixture.execute(&[&format!("INSERT INTO t VALUES ({number})")]).unwrap();
+            fixture.database.digest().unwrap()
+        });
+        first != second
+    };
+    assert!((2_000..2_050).any(differs_after));
+}

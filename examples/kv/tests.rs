@@ -198,3 +198,20 @@ fn transport_reports_crashed_and_unreachable_peers() {
         survivor.status().disconnected.get(&leader).cloned()
     });
 }
+
+#[test]
+fn digest_depends_only_on_the_contents() {
+    let digest = |pairs: &[(&str, &str)]| {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = Store::open(dir.path()).unwrap();
+        pairs.iter().for_each(|(key, value)| store.put_locally(key, value).unwrap());
+        let maintained = littleraft::raw::RawStateMachine::digest(&store).unwrap();
+        drop(store);
+        let reopened = Store::open(dir.path()).unwrap();
+        assert_eq!(littleraft::raw::RawStateMachine::digest(&reopened), Some(maintained));
+        maintained
+    };
+    let expected = digest(&[("a", "1"), ("b", "2")]);
+    assert_eq!(digest(&[("b", "0"), ("a", "1"), ("b", "2")]), expected);
+    assert_ne!(digest(&[("a", "2"), ("b", "1")]), expected);
+}

@@ -235,3 +235,15 @@ fn corruption_is_neither_read_nor_sent() {
     fs::write(&path, &intact[1..]).unwrap();
     assert_eq!(Log::open(dir.path()).unwrap_err().kind(), ErrorKind::InvalidData);
 }
+
+#[test]
+fn digest_depends_on_the_records_and_survives_a_restart() {
+    let digests = ["a\n", "b\n"].map(|lines| {
+        let dir = TempDir::new().unwrap();
+        let mut log = Log::open(dir.path()).unwrap();
+        execute(&mut log, append("producer", 1, lines)).unwrap();
+        assert_eq!(Log::open(dir.path()).unwrap().digest(), log.digest());
+        log.digest().unwrap()
+    });
+    assert_ne!(digests[0], digests[1]);
+}
