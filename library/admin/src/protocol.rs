@@ -54,10 +54,12 @@ pub(crate) struct Report {
     pub warning: Option<String>,
     /// The state machine version of the cluster. Release 0.3.0 omits it.
     pub state_machine_version: Option<u32>,
+    /// The state machine version of the replica's binary. Release 0.3.0 omits it.
+    pub binary_version: Option<u32>,
 }
 
 impl Report {
-    pub fn new(status: &Status) -> Self {
+    pub fn new(status: &Status, binary_version: u32) -> Self {
         Self {
             cluster: status.cluster_id,
             id: status.id,
@@ -72,11 +74,13 @@ impl Report {
             problem: problem(status),
             warning: status.digest_mismatch.map(|mismatch| mismatch.to_string()),
             state_machine_version: Some(status.membership.state_machine_version),
+            binary_version: Some(binary_version),
         }
     }
 }
 
 /// The status of a host with groups.
+#[cfg(any(feature = "cli", feature = "groups"))]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HostReport {
     pub id: u64,
@@ -97,6 +101,7 @@ pub(crate) struct HostReport {
 }
 
 /// Where to find a host.
+#[cfg(any(feature = "cli", feature = "groups"))]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HostAddress {
     pub id: u64,

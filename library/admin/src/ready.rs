@@ -90,7 +90,9 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
     loop {
         // The error is omitted, because it may quote the application's data.
         if replica.status().apply_error.is_some() {
-            return Err(NotReady("an error has paused the state machine; see `status`".into()));
+            return Err(NotReady(
+                "an error or a divergence has paused the state machine; see the log".into(),
+            ));
         }
         let reason = match timeout_at(deadline, read_barrier(replica)).await {
             // The role is checked after the read, because a lagging replica has an old membership.

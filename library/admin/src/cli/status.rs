@@ -1,5 +1,7 @@
 //! The `status` command, which also works without a quorum.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 use littleraft::membership::Member;
 use serde_json::{Value, json};
@@ -8,9 +10,10 @@ use super::Error;
 use super::client::Client;
 use super::member::describe;
 use super::output::{Output, table};
-use crate::protocol::describe_move;
+use crate::protocol::{Report, describe_move};
 
 pub(super) const HEALTHY: &str = "ok";
+const CELL_BYTES_MAX: usize = 300;
 
 pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> {
     let report = client.report();
@@ -20,18 +23,45 @@ pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> 
         rows.push(json!({"id": report.id, "health": report.problem}));
     }
     let mut columns = vec!["id", "address", "role", "term", "committed", "applied", "health"];
+    if rows.iter().any(|row| row["version"].is_string()) {
+        columns.insert(4, "version");
+    }
     if rows.iter().any(|row| row["warning"].is_string()) {
         columns.push("warning");
     }
     let cluster = report.cluster.map(|id| format!("{id:x}"));
     let json = json!({"cluster": cluster, "members": rows});
-    output.print(json, table(&columns, &rows))?;
+    let hints = extract_hints(&mut rows);
+    output.print(json, table(&columns, &rows) + &hints)?;
     let healthy = rows.iter().filter(|row| row["health"] == HEALTHY).count();
     let total = rows.len();
     if healthy < total {
         return Err(Error::Unhealthy { healthy, total });
     }
     Ok(())
+}
+
+/// Removes the hints from the problems that are too long for a table, and returns each hint once.
+fn extract_hints(rows: &mut [Value]) -> String {
+    let mut hints = BTreeSet::new();
+    for row in rows {
+        let problem = row["health"].as_str().filter(|problem| problem.len() > CELL_BYTES_MAX);
+        if let Some((fact, hint)) = problem.and_then(|problem| problem.split_once("; ")) {
+            hints.insert(format!("\n\n- {}", hint.replace("; ", "\n- ")));
+            row["health"] = fact.into();
+        }
+    }
+    hints.into_iter().collect()
+}
+
+/// Describes the state machine version, unless the application declares none.
+fn version(report: &Report) -> Option<String> {
+    let cluster = report.state_machine_version?;
+    match report.binary_version? {
+        0 => None,
+        binary if binary == cluster => Some(binary.to_string()),
+        binary => Some(format!("{binary} (cluster: {cluster})")),
+    }
 }
 
 async fn row(client: &Client, member: &Member) -> Value {
@@ -41,6 +71,9 @@ async fn row(client: &Client, member: &Member) -> Value {
             let report = client.report();
             if report.leader == Some(member.id) {
                 row["role"] = "leader".into();
+            }
+            if let Some(version) = version(report) {
+                row["version"] = version.into();
             }
             row["term"] = report.term.into();
             row["committed"] = report.committed.into();

@@ -15,11 +15,15 @@ const PATH: &str = "/finish-upgrade";
 /// Finishes the upgrade of a cluster, or of one group.
 pub(super) async fn finish(client: &Client, output: Output) -> Result<(), Error> {
     let report = client.report();
-    if report.state_machine_version.is_none() {
+    let Some(previous) = report.state_machine_version else {
         return Err(Error::OldEndpoint(format!("replica {}", report.id)));
-    }
+    };
     let version: u32 = client.post(PATH, &()).await?;
-    let text = format!("the cluster has version {version} of the state machine");
+    let text = if version > previous {
+        format!("raised the state machine version from {previous} to {version}")
+    } else {
+        format!("nothing was changed, because the cluster already has version {version}")
+    };
     output.print(json!({"state_machine_version": version}), text)
 }
 

@@ -33,7 +33,7 @@ impl<M: RawStateMachine> Target<M> {
     }
 
     pub fn report(&self) -> Result<Report, ApiError> {
-        let mut report = Report::new(&self.replica()?.status());
+        let mut report = Report::new(&self.replica()?.status(), M::VERSION);
         for member in &mut report.members {
             member.admin_port = self.admin_ports.get(&member.id.0).copied().or(member.admin_port);
         }

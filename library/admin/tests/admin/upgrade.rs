@@ -92,11 +92,13 @@ fn tool_finishes_the_upgrade_once_all_replicas_have_it() {
     drop(second);
     let second = Node::<Release<1>>::start(hosts.initial(2, 2));
     settle([&first, &second]);
+    assert_contains(&hosts.healthy_status(&first, "").text(), "1 (cluster: 0)");
     let finished = until_some("the upgrade is finished", || {
         Some(hosts.run_at(&second, "finish-upgrade --json")).filter(|run| run.0.status.success())
     });
     assert_eq!(finished.json(), json!({"state_machine_version": 1}));
     first.add(1);
+    assert_contains(&hosts.run_at(&first, "finish-upgrade").text(), "nothing was changed");
 }
 
 #[test]
@@ -137,5 +139,5 @@ fn paused_groups_and_their_host_are_not_ready() {
     assert_not_ready(&old.endpoint, "2 of 2 groups have no leader or are paused");
     let group = Client::anonymous(&old.endpoint).get("/groups/0/ready");
     assert_eq!(group.code, 503);
-    assert_contains(&group.text(), "an error has paused the state machine");
+    assert_contains(&group.text(), "has paused the state machine");
 }
