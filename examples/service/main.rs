@@ -56,6 +56,7 @@ struct Registry {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)] // Rejects a request that only a later release understands.
 enum Command {
     Register { name: String, address: SocketAddr },
     Remove { name: String },
