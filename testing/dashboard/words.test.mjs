@@ -26,7 +26,7 @@ test('every verdict has a sentence', () => {
 });
 
 test('a fault of a state machine is shown, and the cluster is not called healthy', () => {
-  for (const kind of ['mismatch', 'outvoted', 'apply-paused', 'snapshot-failing']) {
+  for (const kind of ['mismatch', 'outvoted', 'diverged', 'apply-paused', 'snapshot-failing']) {
     const leader = { id: '1', name: '1', part: 'voter', state: 'leader', condition: 'runs', faults: [kind] };
     for (const others of [[], [{ id: '2', part: 'voter', condition: 'unknown' }]]) {
       const { verdict, problems } = healthOf({ replicas: [leader, ...others] });

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use core::time::Duration;
 
 use crate::extensions::health::could_take_over;
+use crate::figure2::leader::Progress;
 use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
 use crate::{Config, Index, Instant, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
@@ -13,8 +14,6 @@ use crate::{Config, Index, Instant, LogId, MemberId, Membership, Raft, Role, Sna
 pub struct Follower {
     /// The follower's id.
     pub id: MemberId,
-    /// The follower's [process id](Config::process), according to its latest message.
-    pub process: Option<u64>,
     /// The highest index known to be replicated on the follower.
     pub match_index: u64,
     /// The time at which `match_index` last advanced or the follower reconnected.
@@ -150,15 +149,9 @@ impl Raft {
     /// Returns the followers that have responded within the last election timeout. The result is
     /// empty unless this replica is the leader.
     pub fn followers(&self) -> impl Iterator<Item = Follower> {
-        let leader = match &self.state {
-            ServerState::Leader(leader) => Some(leader),
-            _ => None,
-        };
-        let all = leader.into_iter().flat_map(|leader| &leader.peers);
-        let in_contact = all.filter(|(_, peer)| peer.link.is_in_contact(&self.server));
+        let in_contact = self.peers().filter(|(_, peer)| peer.link.is_in_contact(&self.server));
         in_contact.map(|(&id, peer)| Follower {
             id,
-            process: peer.acknowledged.process(),
             match_index: peer.match_index.0,
             progress_at: peer.link.progress_at(),
             needs_snapshot: peer.pipeline.needs_snapshot(&self.server).map(|index| index.0),
@@ -169,6 +162,19 @@ impl Raft {
             transfer_until: peer.link.transfer_until(),
             election_timeout: peer.link.timeout(&self.server),
         })
+    }
+
+    /// Returns the process id of each follower that has responded in this leader's term.
+    pub fn follower_processes(&self) -> impl Iterator<Item = u64> {
+        self.peers().filter_map(|(_, peer)| peer.acknowledged.process())
+    }
+
+    fn peers(&self) -> impl Iterator<Item = (&MemberId, &Progress)> {
+        let leader = match &self.state {
+            ServerState::Leader(leader) => Some(leader),
+            _ => None,
+        };
+        leader.into_iter().flat_map(|leader| &leader.peers)
     }
 
     /// Returns the commit index.

@@ -124,6 +124,8 @@ pub enum Fault {
     Mismatch,
     /// In the last mismatch, its digest differed from the majority's.
     Outvoted,
+    /// It is paused, because it has diverged from replicas of the same executable.
+    Diverged,
     /// An error has paused the application of entries.
     ApplyPaused,
     /// It cannot take a snapshot, or a follower cannot catch up from one.

@@ -33,9 +33,9 @@ impl StateMachine for Fragile {
 
 /// A state machine whose digest is given at startup.
 #[derive(serde::Serialize, serde::Deserialize)]
-struct Digest(u64);
+struct Digest<const RELEASE: u8>(u64);
 
-impl StateMachine for Digest {
+impl<const RELEASE: u8> StateMachine for Digest<RELEASE> {
     type Command = ();
     type Response = ();
 
@@ -147,18 +147,29 @@ fn joining_replica_is_shown_without_the_reason() {
 
 #[test]
 fn digest_mismatch_is_shown() {
+    assert_fault::<1>("outvoted");
+}
+
+#[test]
+fn divergence_is_shown() {
+    assert_fault::<0>("diverged");
+}
+
+/// Checks the fault of a replica whose digest differs from that of two others of release 0.
+fn assert_fault<const RELEASE: u8>(fault: &str) {
     let cluster = Cluster::new(3);
     let mut config = Config::default();
     config.digest_interval = Some(Duration::from_millis(50));
-    let builder = |id| cluster.builder(id).config(config.clone());
-    let others = [1, 2].map(|id| builder(id).start(|| Digest(0)).unwrap());
-    let (builder, routes) = Dashboard::new().attach(builder(3));
-    let _third = builder.start(|| Digest(1)).unwrap();
+    let start = |id| cluster.builder(id).config(config.clone()).start(|| Digest::<0>(0)).unwrap();
+    let others = [1, 2].map(start);
+    let (builder, routes) = Dashboard::new().attach(cluster.builder(3).config(config.clone()));
+    let _third = builder.start(|| Digest::<RELEASE>(1)).unwrap();
     let address = free_address();
     spawn_server(routes, address);
     assert!(get(address, "/frames", "localhost").1.any(|line| {
-        others[0].propose(()).wait().unwrap();
-        line.contains(r#""faults":["outvoted"]"#)
+        // This fails while a diverged leader resigns.
+        drop(others[0].propose(()).wait());
+        line.contains(&format!(r#""faults":["{fault}"]"#))
     }));
 }
 

@@ -254,9 +254,9 @@ impl<M: RawStateMachine> Groups<M> {
     /// blocks on the disk to list the groups.
     ///
     /// # Errors
-    /// Returns [`Error::NotUpgraded`] without any effect if another host has an older binary or does
-    /// not respond. Otherwise, returns the error of the first group that has failed or is not open,
-    /// and upgrades the others nevertheless. It is safe to retry.
+    /// Returns [`Error::NotUpgraded`] without any effect if another host has an older binary or
+    /// does not respond. Otherwise, returns the error of the first group that has failed or is not
+    /// open, and upgrades the others nevertheless. It is safe to retry.
     pub fn finish_upgrade(&self) -> Pending<(), Error> {
         let node = self.handle.node.clone();
         let groups = self.list();

@@ -66,6 +66,7 @@ pub(crate) fn shared_limits(options: &Options) -> Arc<SharedLimits> {
             permits.acquire_arc().map(|permit| Box::new(permit) as SnapshotPermit).boxed()
         }),
         unsaved: Arc::default(),
+        next_comparison: Mutex::default(),
     })
 }
 

@@ -61,8 +61,9 @@ use self::timing::TimingCommand;
 /// The default state directory of a durable state machine, within the data directory.
 const STATE_DIR: &str = "state";
 
-/// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`, `drain`,
-/// `restore` and `recover`. Flatten this type into the subcommands of your own [`clap::Parser`].
+/// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`,
+/// `drain`, `restore` and `recover`. Flatten this type into the subcommands of your own
+/// [`clap::Parser`].
 #[derive(Clone, Debug)]
 pub struct Command(Subcommand);
 
@@ -85,7 +86,7 @@ enum Subcommand {
 #[command(about = None, long_about = None)]
 enum ClusterCommand {
     /// Print the status of each replica. Fails unless all replicas are healthy. A digest mismatch
-    /// is only a warning. Without --group, hosts with groups print one row each
+    /// during an upgrade is only a warning. Without --group, hosts with groups print one row each
     Status(ClusterArgs),
     /// List or change the members of the cluster
     Member {

@@ -290,7 +290,7 @@ impl LockedDirectory {
             // The replica has not even received the initial state.
             return Err(Cause::NoReplica { dir }.into());
         }
-        StopMarker { disk: self.env.disk.clone(), dir }.check().map_err(Cause::Blocked)?;
+        StopMarker { disk: self.env.disk.clone(), dir }.check_survivor().map_err(Cause::Blocked)?;
         self.check_machine(recovery)?;
         Ok(own)
     }

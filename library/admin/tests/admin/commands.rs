@@ -7,7 +7,8 @@ use littleraft_test_support::{until, until_some};
 use serde_json::{Value, json};
 
 use crate::auth::{Mount, Phase, Service};
-use crate::fixture::machines::Counter;
+use crate::fixture::http::Client;
+use crate::fixture::machines::{Counter, Upgraded};
 use crate::fixture::{Hosts, Node, admin, assert_contains, pin_leader, serve, settle, wait};
 
 fn column(output: &Value, name: &str) -> Vec<Value> {
@@ -62,12 +63,32 @@ fn metadata_of_the_application_does_not_hide_the_admin_port() {
 }
 
 #[test]
+fn diverged_replica_fails_the_status_and_gives_no_backup() {
+    let hosts = Hosts::new();
+    let nodes = [1, 2].map(|id| Node::<Counter>::start(hosts.initial(id, 3)));
+    let (builder, endpoint) = serve(hosts.initial(3, 3), admin());
+    let third = Node { replica: builder.start(Counter::diverged).unwrap(), endpoint };
+    until("the third replica pauses", || {
+        // This fails while a diverged leader resigns.
+        drop(nodes[0].replica.propose(1).wait());
+        third.status().apply_error.is_some()
+    });
+    let status = hosts.run_at(&nodes[0], "status");
+    status.assert_fails("");
+    assert_contains(&status.stdout(), "state has diverged from replica");
+    assert_contains(&status.stdout(), "\n- correct the program");
+    let client = Client::anonymous(&third.endpoint).with_token();
+    assert_eq!(client.get("/ready").code, 503);
+    assert_contains(&client.get("/backup").text(), "diverged");
+}
+
+#[test]
 fn status_shows_a_digest_mismatch_and_succeeds() {
     let mut hosts = Hosts::new();
     hosts.config.digest_interval = Some(Duration::from_millis(50));
     let nodes = [1, 2].map(|id| Node::<Counter>::start(hosts.initial(id, 3)));
     let (builder, endpoint) = serve(hosts.initial(3, 3), admin());
-    let third = Node { replica: builder.start(Counter::diverged).unwrap(), endpoint };
+    let (third, _endpoint) = (builder.start(Upgraded::default).unwrap(), endpoint);
     until("the third replica is outvoted", || {
         nodes[0].add(1);
         third.status().digest_mismatch.is_some_and(|mismatch| mismatch.is_outvoted)

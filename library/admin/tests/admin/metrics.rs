@@ -104,7 +104,8 @@ fn divergence_is_reported() {
     let replica = builder.start(Counter::diverged).unwrap();
     let third = Node { replica, endpoint };
     until("a mismatch", || {
-        first.add(1);
+        // This fails while a diverged leader resigns.
+        drop(first.replica.propose(1).wait());
         value(&third, "has_digest_mismatch") == 1.0
     });
 }

@@ -372,3 +372,11 @@ fn survivor_that_refuses_to_start_is_rejected_unchanged() {
     let error = hosts.initial(1, 2).start(Counter::default).unwrap_err();
     assert_not_recovered(&hosts, error.to_string().split(';').next().unwrap());
 }
+
+#[test]
+fn paused_survivor_is_rejected_unchanged() {
+    let hosts = Hosts::new();
+    drop(hosts.cluster::<Counter, 2>());
+    fs::write(hosts.path("1/data/refuted"), "").unwrap();
+    assert_not_recovered(&hosts, "choose another survivor");
+}

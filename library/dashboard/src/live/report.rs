@@ -1,6 +1,7 @@
 //! The report in which a replica describes itself to the dashboards.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use littleraft::membership::{Member, Role};
@@ -84,6 +85,9 @@ fn replica(status: &Status) -> Replica {
 }
 
 fn faults(status: &Status) -> Vec<Fault> {
+    if status.apply_error.as_ref().is_some_and(|error| error.kind == ErrorKind::InvalidData) {
+        return vec![Fault::Diverged];
+    }
     let mismatch = status
         .digest_mismatch
         .map(|mismatch| if mismatch.is_outvoted { Fault::Outvoted } else { Fault::Mismatch });

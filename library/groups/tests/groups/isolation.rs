@@ -119,6 +119,30 @@ async fn groups_share_the_rate_of_snapshots_after_a_change() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn groups_stagger_their_comparisons() {
+    const GROUPS: u64 = 120;
+    let test = test(GROUPS);
+    test.run(async |cluster| {
+        sleep(60 * SECOND).await;
+        write_all(&cluster, 1, "change").await;
+        let written = statuses(&cluster, 1);
+        let compared = || {
+            let pairs = statuses(&cluster, 1).into_iter().zip(&written);
+            pairs.filter(|(new, old)| new.last_matching_digest > Some(old.applied)).count()
+        };
+        let mut counts = vec![0];
+        while counts.len() < 60 {
+            sleep(SECOND).await;
+            counts.push(compared());
+        }
+        // Each of the three hosts starts ten per second.
+        assert!(counts.windows(2).all(|pair| pair[1] - pair[0] <= 33), "{counts:?}");
+        assert_eq!(counts.last(), Some(&(GROUPS as usize)));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn host_sends_few_snapshots_at_a_time() {
     let test = test(10);
     test.run(async |cluster| {

@@ -92,9 +92,9 @@ pub struct Config {
     /// The number of applied entries that the log retains for lagging replicas, subject to
     /// [`retained_bytes`](Self::retained_bytes).
     ///
-    /// If neither option is set, a replica with an in-memory state machine retains the log back to
-    /// the previous snapshot. A replica with a durable state machine retains 10,000 entries or 64
-    /// MiB, whichever is less. Fewer entries are retained if disk space is low.
+    /// If neither option is set, it retains 10,000 entries or 64 MiB, whichever is less. A snapshot
+    /// that is requested, or that the size of the log causes, then compacts it up to the previous
+    /// snapshot. Fewer entries are retained if disk space is low.
     pub retained_entries: Option<u64>,
     /// The total size of the applied entries that the log retains, in bytes, subject to
     /// [`retained_entries`](Self::retained_entries).
@@ -119,16 +119,16 @@ pub struct Config {
     /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness or a group.
     pub segment_bytes: Option<u64>,
 
-    /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
-    /// changes. Defaults to 20 s, and `None` disables the comparison.
+    /// How often replicas [compare](crate::StateMachine::digest) their states and responses while
+    /// the state changes. Defaults to 20 s. Comparisons are more frequent after a start, and less
+    /// frequent if they are expensive. `None` disables them, and ends the pause of a diverged
+    /// replica.
     pub digest_interval: Option<Duration>,
-    /// Whether the replica stops if a majority has another digest. It then also refuses to start
-    /// again.
+    /// Whether a diverged replica stops instead of pausing, and then refuses to start. Defaults to
+    /// `false`. Set it if your application reads its state other than through the replica.
     ///
-    /// Defaults to `false`, in which case a diverged replica only
-    /// [reports the mismatch](crate::status::Status::digest_mismatch), and still serves requests
-    /// and sends snapshots. Enable it only if all your releases compute the same digest for the
-    /// same state, which a derived `Hash` does not.
+    /// A majority then stops a replica even if it runs another executable, so all your releases
+    /// must compute the same `digest` for the same state, which a derived `Hash` does not.
     pub stop_on_divergence: bool,
 
     /// The maximum duration of a read lease. Setting it enables lease reads, which the leader

@@ -152,10 +152,10 @@ pub enum FatalCause {
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
-    /// The replica's state has diverged from that of the majority. It is not repaired
+    /// The replica's state has diverged, and `stop_on_divergence` is set. It is not repaired
     /// automatically, because that would hide a bug in `apply`.
     #[error(
-        "the state diverged from the majority at index {index}; possible causes: a \
+        "the state diverged from the majority or the leader at index {index}; possible causes: a \
          non-deterministic state machine, an incomplete snapshot, binaries that apply a command or \
          compute the digest differently, members restored from different points in time, or faulty \
          memory; {REJOIN_HINT}"

@@ -115,6 +115,9 @@ pub enum UnknownCause {
     /// could determine the outcome.
     #[error("this replica received a snapshot instead of the log entries that show the outcome")]
     Snapshot,
+    /// The replica has diverged from the others, so its response might be wrong.
+    #[error("this replica has diverged from the others; see its status")]
+    Diverged,
     /// The replica that received the proposal has stopped.
     #[error("the replica has stopped")]
     Stopped,

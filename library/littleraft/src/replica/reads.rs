@@ -93,15 +93,17 @@ impl<M: RawStateMachine> Replica<M> {
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
         self.handle.requests.read(0, |responder| {
-            Request::ReadAtLeast(state_read(index, responder, |machine, _| f(machine)))
+            // The first entry replaces the factory's state.
+            Request::ReadAtLeast(state_read(index.max(1), responder, |machine, _| f(machine)))
         })
     }
 
-    /// Reads the local state machine, which may be out of date. The read does not require a leader
-    /// and has no timeout. The result includes the applied index and its age.
+    /// Reads the local state machine, which may be out of date. The read does not require a
+    /// leader. The result includes the applied index and its age.
     ///
-    /// While the log is being replayed after a restart, the state may be older than in earlier
-    /// reads. To avoid this, complete one [`read`](Self::read) first.
+    /// After a start, the read waits until the replica has applied the entries that it had stored
+    /// as committed, or that the cluster had when it joined. Only this wait can time out. A crash
+    /// can still set the state back by its last batch.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -133,7 +135,8 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Waits until the closure returns `Some` for the local state machine, and returns that value.
-    /// Like a [stale read](Self::read_stale), it does not require a leader and has no timeout.
+    /// Like a [stale read](Self::read_stale), it does not require a leader, and first waits for
+    /// the replica to catch up after a start. It has no timeout.
     ///
     /// The closure runs on the current state, and again after each batch of entries and each
     /// received snapshot. It may therefore skip intermediate states, or see the same state twice.
@@ -143,10 +146,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Dropping the [`Pending`] cancels the wait and drops the closure, immediately unless the
     /// closure is running.
     ///
-    /// After a restart or a repair, the state may be older than in earlier reads, and a new replica
-    /// starts with the state that its factory has returned. To avoid both, complete one
-    /// [`read`](Self::read) first. To follow all changes, keep a version in the state, and wait for
-    /// a higher one in a loop.
+    /// To follow all changes, keep a version in the state, and wait for a higher one in a loop.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));

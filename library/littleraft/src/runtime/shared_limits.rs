@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::BoxFuture;
-use littleraft_core::ReplicaId;
+use littleraft_core::{Instant, ReplicaId};
+use parking_lot::Mutex;
 
 /// The size up to which a queue may always grow, so that small requests never depend on the others.
 const GUARANTEED_BYTES: usize = 16 << 10;
@@ -23,6 +24,8 @@ pub struct SharedLimits {
         Box<dyn Fn(Option<ReplicaId>) -> BoxFuture<'static, SnapshotPermit> + Send + Sync>,
     /// Each replica holds a clone while it has unsaved changes, so that they can share a budget.
     pub unsaved: Arc<()>,
+    /// The earliest time at which another leader may start a comparison of its replicas.
+    pub next_comparison: Mutex<Instant>,
 }
 littleraft_core::impl_debug!(SharedLimits { requests, messages });
 

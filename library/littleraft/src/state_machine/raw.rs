@@ -68,6 +68,10 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// The [version](crate::StateMachine::VERSION) of this state machine.
     const VERSION: u32 = 0;
 
+    /// The functions with which the library compares a state machine that serde can traverse.
+    #[doc(hidden)]
+    const HASHING: Option<Hashing<Self>> = None;
+
     /// Returns the lowest [`VERSION`](Self::VERSION) that can decode and apply `command`.
     fn required_version(command: &Self::Command) -> u32 {
         let _ = command;
@@ -123,8 +127,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
         let _ = context;
     }
 
-    /// Returns a hash of the state, which enables the detection of diverged replicas. A durable
-    /// state machine is always [committed](DurableStateMachine::commit) before this call.
+    /// Returns a hash of the state, without which the replicas of a raw state machine are not
+    /// compared. A durable one is always [committed](DurableStateMachine::commit) before this call.
     fn digest(&self) -> Option<u64> {
         None
     }
@@ -140,6 +144,17 @@ pub trait RawStateMachine: Sized + Send + 'static {
         let _ = (query, context);
         Bytes::new()
     }
+}
+
+/// The value of `RawStateMachine::HASHING`.
+#[derive(Debug)]
+pub struct Hashing<M: RawStateMachine> {
+    /// Returns a hash of the state.
+    pub state: fn(&M) -> Option<u64>,
+    /// Returns a hash of a response.
+    pub response: fn(&M::Response) -> Option<u64>,
+    /// Returns a copy of the state that can be hashed in the background, if that is cheap.
+    pub copy: fn(&M) -> Option<M>,
 }
 
 /// Marks an error from [`RawStateMachine::apply`] as fatal, so that it stops the replica instead of
@@ -368,8 +383,8 @@ pub trait Stager: Send + Sync + 'static {
     /// [`RawStateMachine::restore`] later receives that name instead of the snapshot, possibly
     /// after a restart. If the data is missing or corrupt by then, `restore` must change nothing
     /// and fail with [`io::ErrorKind::NotFound`]. The replica may also catch up without restoring
-    /// this snapshot, so delete the data once the state is [committed](DurableStateMachine::commit)
-    /// at `position` or later.
+    /// this snapshot, so delete the data once
+    /// [`last_persisted`](DurableStateMachine::last_persisted) has reached `position`.
     ///
     /// # Errors
     /// Delete any partial data before returning an error. The replica continues to run, and the

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 use super::event::Repair;
 use super::membership::Membership;
 use crate::error::{JoinError, Rejected, StopReason};
-use crate::state_machine::replicated::digests::DigestMismatch;
+use crate::state_machine::replicated::digests::{DigestMismatch, Refutation};
 
 /// A snapshot of a replica's status, returned by `Replica::status`. Errors are serialized as text.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -110,27 +110,30 @@ pub struct Status {
     pub stopped: Option<StopReason>,
 }
 
-/// An I/O error from the state machine that has paused the application of entries.
+/// An I/O error from the state machine, or a divergence, that has paused the application of
+/// entries.
 ///
-/// The replica keeps replicating and voting, but its reads wait and may time out. A leader
-/// transfers leadership or, if no other replica is eligible, rejects proposals with
-/// `DiskFull` or `ApplyPaused`, depending on the error.
+/// The replica keeps replicating and voting. After an I/O error, its reads wait and may time out,
+/// and after a divergence, all its requests fail. A leader transfers leadership or, if no other
+/// replica is eligible, rejects proposals with `DiskFull` or `ApplyPaused`, depending on the error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("applying is paused at index {index} until a retry succeeds: {message}")]
+#[error("{message}")]
 pub struct ApplyError {
-    /// The index that is being applied, committed or restored.
-    pub(crate) index: u64,
-    /// The kind of the error.
+    /// The kind of the error, which is `InvalidData` only after a divergence.
     pub kind: io::ErrorKind,
-    /// The message of the error.
-    pub(crate) message: Arc<str>,
+    message: Arc<str>,
 }
 
 impl ApplyError {
+    /// `index` is the one that is being applied, committed or restored.
     pub(crate) fn new(index: u64, error: &io::Error) -> Self {
-        let kind = error.kind();
-        let message = error.to_string().into();
-        Self { index, kind, message }
+        let message =
+            format!("applying is paused at index {index} until a retry succeeds: {error}");
+        Self { kind: error.kind(), message: message.into() }
+    }
+
+    pub(crate) fn diverged(refutation: Refutation) -> Self {
+        Self { kind: io::ErrorKind::InvalidData, message: refutation.to_string().into() }
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use littleraft_wal::Disk;
 
 use super::is_present;
+use super::refutation_file::REFUTED;
 use crate::error::{FatalCause, StartError, StopReason};
 
 /// A file in the data directory, which records a member of the cluster that this one duplicates.
@@ -48,6 +49,22 @@ impl StopMarker {
         if let Some((peer, marker)) = self.read_marker(DUPLICATE)? {
             let reason = FatalCause::ClusterConflict { peer: peer.into() }.into();
             return Err(FatalCause::Blocked { reason, marker }.into());
+        }
+        Ok(())
+    }
+
+    /// Like [`check`](Self::check), for a replica that is to continue without its peers.
+    ///
+    /// # Errors
+    /// Also fails if a comparison has paused the replica, because no peer could end that pause.
+    pub fn check_survivor(&self) -> Result<(), StartError> {
+        self.check()?;
+        if is_present(&*self.disk, &self.dir.join(REFUTED))? {
+            return Err(StartError::Config(
+                "this replica is paused because its state has diverged; choose another survivor, \
+                 or accept its state by starting it once with `digest_interval = None`"
+                    .into(),
+            ));
         }
         Ok(())
     }

@@ -1,12 +1,14 @@
-//! Digest comparison. A replica must stop if its state diverges from the state of a majority.
+//! Digest comparison. With `stop_on_divergence`, a replica must stop if its state diverges.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::fixture::{Cluster, ELECTION_TIMEOUT, FOREVER, SECOND};
+use super::fixture::{Cluster, ELECTION_TIMEOUT, FOREVER, Operation, SECOND};
 use crate::error::FatalCause;
+use crate::runtime::host::TaskKind;
 use crate::status::Event;
 use crate::{Context, StateMachine};
 
@@ -27,6 +29,7 @@ impl StateMachine for Sum {
     }
 
     fn digest(&self) -> Option<u64> {
+        Operation::Command.perform();
         Some(self.0.get())
     }
 }
@@ -81,6 +84,7 @@ fn flipped_bit_stops_follower() {
 fn new_leader_compares_digests_immediately() {
     let (mut cluster, leader, corrupt) = start(3, FOREVER);
     assert_eq!(cluster.propose(leader, 5), Ok(5));
+    cluster.advance(5 * SECOND);
     flip_a_bit(&mut cluster, corrupt);
     cluster.advance(5 * ELECTION_TIMEOUT);
     assert_eq!(cluster.nodes[corrupt].status().stopped, None);
@@ -89,20 +93,28 @@ fn new_leader_compares_digests_immediately() {
     assert_has_diverged(&cluster, corrupt);
 }
 
-/// If the two replicas of a cluster diverge, there is no majority to decide which state is correct.
-/// Both replicas keep running, but neither reports a matching digest.
 #[test]
-fn two_diverged_replicas_report_no_match() {
-    let (mut cluster, leader, _) = start(2, INTERVAL);
+fn follower_stops_if_there_is_no_majority() {
+    let (mut cluster, leader, follower) = start(2, INTERVAL);
     assert_eq!(compare(&mut cluster), [true; 2]);
     flip_a_bit(&mut cluster, leader);
-    let last = cluster.nodes[leader].status().last_index;
     assert_eq!(compare(&mut cluster), [false; 2]);
-    for node in &cluster.nodes {
-        // The command is followed by at least two comparisons of three entries each.
-        assert!(node.status().applied >= last + 7);
-        assert_eq!(node.status().stopped, None);
+    assert_has_diverged(&cluster, follower);
+    assert_eq!(cluster.nodes[leader].status().stopped, None);
+}
+
+#[test]
+fn unconfirmed_state_is_compared_a_bounded_number_of_times() {
+    let (mut cluster, leader, _) = start(3, INTERVAL);
+    cluster.advance(5 * ELECTION_TIMEOUT);
+    for follower in (0..3).filter(|node| *node != leader) {
+        cluster.nodes[follower].tasks.hold(TaskKind::Apply);
     }
+    cluster.propose(leader, 1).unwrap();
+    let last = cluster.nodes[leader].status().last_index;
+    cluster.advance(100 * INTERVAL);
+    // Each comparison consists of the request and the leader's report.
+    assert_eq!(cluster.nodes[leader].status().last_index, last + 3 * 2);
 }
 
 #[test]
@@ -149,27 +161,32 @@ fn returning_member_triggers_a_digest_comparison() {
 }
 
 #[test]
-fn digests_are_compared_once_there_are_any() {
-    /// Has no digest until its first command.
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Last(Option<u64>);
-
-    impl StateMachine for Last {
-        type Command = u64;
-        type Response = ();
-
-        fn apply(&mut self, value: u64, _: &Context) {
-            self.0 = Some(value);
-        }
-
-        fn digest(&self) -> Option<u64> {
-            self.0
-        }
+fn delay_doubles_from_a_quarter_second_to_the_interval() {
+    let (mut cluster, leader, _) = start(3, 20 * SECOND);
+    let mut delays = Vec::new();
+    for _ in 0..8 {
+        cluster.advance(60 * SECOND);
+        cluster.propose(leader, 1).unwrap();
+        let index = Some(cluster.nodes[leader].status().applied);
+        let is_compared = |_: &u32| {
+            cluster.advance(SECOND / 2);
+            cluster.nodes[leader].status().last_matching_digest > index
+        };
+        delays.push((1..).find(is_compared).unwrap() / 2);
     }
+    assert!(delays.is_sorted() && delays[0] <= 1 && delays[7] == 20, "{delays:?}");
+}
 
-    let (mut cluster, leader, _) =
-        Cluster::<Last>::start_with(3, |settings| settings.config.digest_interval = Some(INTERVAL));
-    assert_eq!(cluster.nodes[leader].status().last_index, 1, "nothing should be compared yet");
-    cluster.propose(leader, 7_u64).unwrap();
-    cluster.until(|cluster| cluster.nodes[leader].status().last_matching_digest.is_some());
+#[test]
+fn expensive_digest_is_computed_rarely() {
+    let (mut cluster, leader, _) = start(3, INTERVAL);
+    cluster.set_command_cost(Duration::from_millis(50));
+    let mut compared = BTreeSet::new();
+    for _ in 0..30 {
+        cluster.propose(leader, 1).unwrap();
+        cluster.advance(SECOND);
+        compared.extend(cluster.nodes[leader].status().last_matching_digest);
+    }
+    // One comparison takes 0.5% of ten seconds.
+    assert!((3..=4).contains(&compared.len()), "{compared:?}");
 }

@@ -70,6 +70,8 @@ fn read_is_served_after_a_slow_read_index() {
 #[test]
 fn stale_read_does_not_wake_the_raft_loop() {
     let mut node = <Node>::scripted(60 * SECOND);
+    node.commit_first_entry();
+    assert!(node.tasks.host.observed().steps > 0);
     node.inspect(|_| ());
     assert_eq!(node.tasks.host.observed().steps, 0);
 }
@@ -103,6 +105,10 @@ fn stale_read_ages_while_its_replica_lacks_entries() {
 #[test]
 fn stale_read_has_no_age_before_the_first_snapshot() {
     let (mut cluster, _, follower) = Cluster::start();
+    // The second command stores the commit index of the first one.
+    for _ in 0..2 {
+        cluster.propose(follower, "x").unwrap();
+    }
     cluster.restart_after_compaction(follower);
     cluster.nodes[follower].tasks.hold(TaskKind::ReceiveSnapshot);
     cluster.advance(SECOND);

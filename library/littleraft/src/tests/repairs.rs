@@ -57,6 +57,7 @@ fn status_shows_a_repair_without_interruption() {
 #[test]
 fn unclaimed_result_is_dropped_before_a_repair() {
     let mut node = <Node>::scripted(SECOND);
+    node.commit_first_entry();
     let files = Arc::new(());
     let view = files.clone();
     let read = node.replica.read_at_least(0, |_| view);

@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError};
-use littleraft::internal::{DigestCommand, FatalCause, ReplicatedState, Sessions};
+use littleraft::internal::{FatalCause, ReplicatedState, Sessions};
 use littleraft::raw::{self, Bytes, Encoding, LibraryState, LogId, Snapshot};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
-use littleraft_core::{Codec, Entry, EntryKind, SnapshotMeta};
+use littleraft_core::{Entry, EntryKind, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::Hosts;
-use crate::common::{short_timing, stop, stop_failure, test_config, until_some, wait};
+use crate::common::{short_timing, stop, stop_failure, time, until_some, wait};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -82,18 +82,19 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 #[test]
 fn panic_in_a_read_only_callback_fails_only_its_request() {
     let hosts = Hosts::new();
-    let builder = builder(&hosts)
-        .config(test_config(|config| config.digest_interval = Some(Duration::from_millis(20))));
-    let replica = builder.start(App::default).unwrap();
+    let replica = builder(&hosts).start(App::default).unwrap();
     assert_eq!(wait(replica.read(|_| panic!("injected panic"))), Err::<(), _>(ReadError::Panicked));
 
-    // Only digest entries advance the index.
     let applied = replica.status().applied;
     let condition = replica.status_when(move |status| {
         assert!(status.applied <= applied, "injected panic");
         false
     });
+    // The learner also causes a comparison, in which `digest` panics.
+    let _learner = hosts.track(hosts.joining(2, 1).start(App::default).unwrap());
     assert!(matches!(stop_failure(&wait(condition)), FatalCause::Panic(_)));
+    time::sleep(Duration::from_secs(5));
+    assert_eq!(replica.status().stopped, None);
     assert_eq!(wait(replica.read(|_| ())), Ok(()));
     assert_eq!(wait(replica.stop()), Ok(()));
 }
@@ -199,14 +200,11 @@ impl raw::DurableStateMachine for Store {
 
 #[test]
 fn digests_and_timers_see_committed_state() {
-    const PROCESS: u64 = 7;
     let mut state =
         ReplicatedState::new(Store::default(), SnapshotMeta::default(), Sessions::default(), 1);
-    state.compare_digests(PROCESS, false);
     let batch = [EntryKind::Command, EntryKind::Wake, EntryKind::Command, EntryKind::Digest];
     for (index, kind) in (1..).zip(batch) {
-        // In a digest entry, this payload requests the digest.
-        let payload = DigestCommand::Take(vec![PROCESS]).to_bytes();
+        let payload = Bytes::new();
         let entry = Entry {
             position: LogId::new(index, 1),
             proposal: 0,
@@ -218,5 +216,5 @@ fn digests_and_timers_see_committed_state() {
         state.apply(&entry).unwrap();
     }
     assert!(state.machine.has_woken);
-    assert_eq!(state.digest_report.map(|report| report.digest), Some(2));
+    assert_eq!(state.digest(), Some(2));
 }

@@ -108,6 +108,17 @@ fn new_member_receives_a_durable_state_from_a_restarted_leader() {
 }
 
 #[test]
+fn snapshots_after_changes_keep_the_log_for_a_lagging_member() {
+    let hosts = Hosts::new();
+    let replicas = start_with_deposits(&hosts);
+    for _ in 0..5 {
+        wait(replicas[0].propose(100)).unwrap();
+        time::sleep(6 * SECOND);
+    }
+    assert_eq!((hosts.snapshots(1).len(), replicas[0].status().first_index), (2, 1));
+}
+
+#[test]
 fn unchanged_state_is_not_saved_again() {
     let hosts = Hosts::new();
     let replicas = start_with_deposits(&hosts);

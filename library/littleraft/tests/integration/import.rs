@@ -119,8 +119,6 @@ fn interrupted_import_is_rejected_until_it_is_repeated() {
             Ok(store)
         };
         let first = hosts.idle(1).import().start_durable(open).unwrap();
-        let stale = wait(first.read_stale(|store| store.current.total));
-        assert_eq!(stale.map(|read| read.value), Ok(100));
         wait(first.initialize(hosts.members(1))).unwrap_err();
         stop([first]);
 

@@ -21,9 +21,11 @@ fn read_when_length(replica: &Replica<Journal>, count: usize) -> Pending<usize, 
     replica.read_when(move |journal| Some(journal.commands.len()).filter(|len| *len >= count))
 }
 
-/// Waits until the replica has checked all earlier calls of `read_when`.
+/// Waits until the replica has received all earlier calls of `read_when`, and has checked them
+/// unless it is still joining.
 fn await_check(replica: &Replica<Journal>) {
-    wait(replica.read_stale(|_| ())).unwrap();
+    let result = wait(replica.read_stale(|_| ()));
+    assert!(matches!(result, Ok(_) | Err(ReadError::Unavailable(Unavailable::Joining(_)))));
 }
 
 #[test]
@@ -72,8 +74,7 @@ fn change_in_a_snapshot_is_seen() {
 fn wait_continues_from_joining_to_the_initial_state() {
     let hosts = Hosts::new();
     let joining = hosts.start(hosts.joining(2, 1));
-    assert_eq!(wait(read_when_length(&joining, 0)), Ok(0));
-    let waiting = joining.read_when(|journal| journal.commands.first().cloned());
+    let waiting = joining.read_when(|journal| Some(journal.commands.concat()));
     await_check(&joining);
     let factory = || Journal { commands: vec!["initial".into()], ..Journal::default() };
     let _founder = hosts.track(hosts.initial(1, 1).start(factory).unwrap());

@@ -148,7 +148,7 @@ async fn large_command_takes_its_time_without_causing_an_election() {
 #[tokio::test(start_paused = true)]
 async fn random_faults_include_slowness_and_clocks() {
     let mut history = String::new();
-    for seed in 1..=20 {
+    for seed in 1..=40 {
         let test = counters().seeds(seed..=seed).run(async |cluster| {
             cluster.inject_faults();
             sleep(30 * SECOND).await;

@@ -76,7 +76,9 @@ fn read_stale(world: &mut World<'_, impl Simulated>, id: u64) {
 
 /// Checks that each proposal error reports its real cause.
 pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
-    use Unavailable::{ApplyPaused, Busy, DiskFull, Joining, NoLeader, Rejected, Repairing};
+    use Unavailable::{
+        ApplyPaused, Busy, DiskFull, Diverged, Joining, NoLeader, Rejected, Repairing,
+    };
     for (submitted, error) in std::mem::take(&mut world.clients.errors) {
         // Any error is acceptable if the replica has stopped since the command was submitted.
         let Some(now) = world
@@ -90,7 +92,11 @@ pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
         let is_justified = match error {
             ProposeError::Unknown(UnknownCause::Timeout) => is_late,
             ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > submitted.installs,
-            ProposeError::Unavailable(ApplyPaused) => world.environment.apply_errors > 0,
+            ProposeError::Unavailable(ApplyPaused) => {
+                world.environment.apply_errors > 0 || world.ledger.lock().has_divergence
+            }
+            ProposeError::Unavailable(Diverged(_))
+            | ProposeError::Unknown(UnknownCause::Diverged) => world.ledger.lock().has_divergence,
             ProposeError::Unavailable(NoLeader | Rejected(_) | Joining(_)) => is_late,
             ProposeError::TermMismatch { wanted, current, .. } => {
                 submitted.required_term == Some(wanted) && current != wanted

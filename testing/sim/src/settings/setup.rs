@@ -33,6 +33,10 @@ pub(crate) struct Setup {
     pub(crate) store_interval: u64,
     /// Whether a durable state machine also writes each command, and reports its `applied_index`.
     pub(crate) stores_commands: bool,
+    /// Whether a durable state machine writes a restored state before its commit.
+    pub(crate) stores_restores: bool,
+    /// Whether a durable state machine ignores `sync`, and only writes at its own interval.
+    pub(crate) ignores_syncs: bool,
     /// Whether the state machine cannot keep up with the clients while its disk is slow.
     pub(crate) has_slow_machine: bool,
     /// Whether a durable state machine stages incoming snapshots.

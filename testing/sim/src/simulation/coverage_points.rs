@@ -59,6 +59,7 @@ const COVERAGE_POINTS: &[&str] = &[
     "late duplicate rejected",
     "timer fired",
     "apply retried",
+    "snapshot failed",
     "batch interrupted",
     "slow batch split for a read",
     "restart between a stored command and its commit",

@@ -57,6 +57,8 @@ pub(crate) struct Ledger {
     pub(crate) lost_responses: BTreeSet<LogIndex>,
     /// Whether a response was large or failed to encode, in which case sessions may discard it.
     pub(crate) has_uncacheable_response: bool,
+    /// Whether a fault has made a state diverge.
+    pub(crate) has_divergence: bool,
     /// The current rate of transient errors, per thousand applied commands.
     pub(crate) apply_errors: u64,
     /// The coverage points that state machines have reached.

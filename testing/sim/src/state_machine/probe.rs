@@ -1,17 +1,21 @@
 //! A wrapper that records the behavior of the user's state machine.
 
+use std::cell::Cell;
 use std::fmt::Debug;
 use std::io;
 use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use littleraft::Context;
 use littleraft::internal::Sealed;
-use littleraft::raw::{Encoding, Kind, LibraryState, LogId, RawStateMachine, Stager, fatal};
+use littleraft::raw::{
+    Encoding, Kind, LibraryState, LogId, RawStateMachine, Snapshot, Stager, fatal,
+};
 use littleraft_core::Codec;
-use littleraft_testing::internal::disk::SimDisk;
+use littleraft_testing::internal::disk::{LOG_DIR, SimDisk};
 use littleraft_testing::internal::random::Random;
 use littleraft_wal::Disk;
 use parking_lot::{Mutex, MutexGuard};
@@ -26,6 +30,8 @@ use crate::settings::setup::Setup;
 pub(crate) const FOREIGN_TAG: u64 = u64::MAX;
 /// A file that marks the state as diverged. It is moved and deleted together with the state.
 pub(crate) const DIVERGENCE_FILE: &str = "machine/divergence.tmp";
+/// The file in the data directory with which the library keeps a diverged replica paused.
+const REFUTATION_FILE: &str = "refuted";
 /// The kind of the transient errors that are injected into `apply`.
 const TRANSIENT: io::ErrorKind = io::ErrorKind::ResourceBusy;
 /// The size up to which the responses of a run cannot fill the cache of the sessions.
@@ -66,6 +72,7 @@ pub(crate) struct Probe<M> {
     random: Random,
     /// The index and the tag of the command whose last attempt has failed.
     failed: Option<(u64, u64)>,
+    fails_next_snapshot: Cell<bool>,
 }
 
 impl<M: RawStateMachine> Probe<M> {
@@ -84,6 +91,7 @@ impl<M: RawStateMachine> Probe<M> {
             stager: None,
             random: Random::new(incarnation.id << 32 | incarnation.number),
             failed: None,
+            fails_next_snapshot: Cell::new(false),
         }
     }
 
@@ -131,6 +139,14 @@ impl<M: RawStateMachine> Probe<M> {
         Ok(self)
     }
 
+    /// Checks that the library has not refuted the state that it is about to use.
+    fn check_not_paused(&self) {
+        if is_paused(&self.shared.disk) {
+            let text = format!("{} uses a state that was refuted", self.shared.incarnation);
+            self.ledger.lock().violate("diverged state does not spread", text);
+        }
+    }
+
     /// Fails some attempts to apply a command, and checks that the library retries them.
     fn inject_error(&mut self, index: u64, tag: u64) -> io::Result<()> {
         let mut ledger = self.ledger.lock();
@@ -143,6 +159,7 @@ impl<M: RawStateMachine> Probe<M> {
                 ledger.violate("apply retries", text);
             }
         }
+        self.fails_next_snapshot.set(self.random.chance_permille(permille));
         if self.random.chance_permille(permille) {
             self.failed = Some((index, tag));
             return Err(TRANSIENT.into());
@@ -157,6 +174,37 @@ impl<M: RawStateMachine> Probe<M> {
             })
         })
     }
+}
+
+pub(crate) fn refutation_file() -> PathBuf {
+    Path::new(LOG_DIR).join(REFUTATION_FILE)
+}
+
+/// Returns whether a comparison has paused the replica on this disk.
+pub(crate) fn is_paused(disk: &SimDisk) -> bool {
+    disk.open(&refutation_file()).is_ok()
+}
+
+/// A view whose output differs in each call, in its first byte.
+pub(crate) struct VaryingSnapshot<S> {
+    inner: S,
+    calls: u8,
+    varies: bool,
+}
+
+impl<S: Snapshot> Snapshot for VaryingSnapshot<S> {
+    fn write_to(&mut self, out: &mut dyn io::Write) -> io::Result<()> {
+        let first = self.calls;
+        self.calls = first.wrapping_add(self.varies.into());
+        out.write_all(&[first])?;
+        self.inner.write_to(out)
+    }
+}
+
+/// Skips the byte that a [`VaryingSnapshot`] adds.
+fn restore_varying(machine: &mut impl RawStateMachine, snapshot: &mut dyn Read) -> io::Result<()> {
+    snapshot.read_exact(&mut [0])?;
+    machine.restore(snapshot)
 }
 
 /// Makes an error of the user's state machine stop the replica, so that it need not support
@@ -183,7 +231,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     type Kind = Self;
     type Command = Bytes;
     type Response = M::Response;
-    type Snapshot = M::Snapshot;
+    type Snapshot = VaryingSnapshot<M::Snapshot>;
 
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
     const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
@@ -198,6 +246,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
             let command = M::COMMAND_ENCODING.decode(&command)?;
             return self.machine().apply(command, context).map_err(permanent);
         }
+        self.check_not_paused();
         self.inject_error(index, tag)?;
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine().digest();
@@ -224,18 +273,24 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         Ok(response)
     }
 
-    fn snapshot(&self) -> io::Result<M::Snapshot> {
-        self.machine().snapshot()
+    fn snapshot(&self) -> io::Result<Self::Snapshot> {
+        self.check_not_paused();
+        if self.fails_next_snapshot.take() {
+            self.ledger.lock().reached.push("snapshot failed");
+            return Err(TRANSIENT.into());
+        }
+        let varies = self.shared.incarnation.number.is_multiple_of(2);
+        Ok(VaryingSnapshot { inner: self.machine().snapshot()?, calls: 0, varies })
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         match &self.stager {
-            Some(stager) => self.machine().restore(&mut &*stager.load(snapshot)?)?,
-            None => self.machine().restore(snapshot).map_err(permanent)?,
+            Some(stager) => restore_varying(&mut *self.machine(), &mut &*stager.load(snapshot)?)?,
+            None => restore_varying(&mut *self.machine(), snapshot).map_err(permanent)?,
         }
         self.is_restored = true;
         if let Some(store) = &mut self.store {
-            store.reset_applied_index();
+            store.store_restored(&*self.shared.lock())?;
         }
         self.shared.disk.delete(DIVERGENCE_FILE.as_ref());
         Ok(())
@@ -259,6 +314,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     }
 
     fn handle_query(&self, _: &[u8], _: &Context) -> Bytes {
+        self.check_not_paused();
         self.visible_index().to_bytes()
     }
 

@@ -28,6 +28,10 @@ pub(crate) struct Stored {
     pending: Option<(LogId, LibraryState)>,
     /// Whether each command is written before its batch is committed.
     stores_commands: bool,
+    stores_restores: bool,
+    ignores_syncs: bool,
+    /// Whether this process has applied a command.
+    has_applied: bool,
     /// The index of the last command that was written in that way, or zero.
     applied: u64,
     /// Whether the file exists.
@@ -46,6 +50,9 @@ impl Stored {
             stored: Default::default(),
             interval: setup.store_interval,
             stores_commands: setup.stores_commands,
+            stores_restores: setup.stores_restores,
+            ignores_syncs: setup.ignores_syncs,
+            has_applied: false,
             applied: 0,
             unwritten_commits: 0,
             pending: None,
@@ -76,8 +83,14 @@ impl Stored {
         self.stores_commands.then_some(self.applied)
     }
 
-    pub(crate) fn reset_applied_index(&mut self) {
+    /// Writes a restored state with the previous position, if it does not wait for the commit.
+    pub(crate) fn store_restored<M: RawStateMachine>(&mut self, machine: &M) -> io::Result<()> {
         self.applied = 0;
+        if !self.stores_restores {
+            return Ok(());
+        }
+        let (upto, library) = self.last_persisted();
+        self.write(upto, &library, machine)
     }
 
     /// Writes the state after the command at `index`, if each command has its own transaction.
@@ -86,6 +99,7 @@ impl Stored {
         index: u64,
         machine: &M,
     ) -> io::Result<()> {
+        self.has_applied = true;
         if !self.stores_commands {
             return Ok(());
         }
@@ -114,7 +128,9 @@ impl Stored {
 
     /// Makes the latest commit durable.
     pub(crate) fn sync<M: RawStateMachine>(&mut self, machine: &M) -> io::Result<()> {
-        let pending = self.pending.take();
+        // An import and the restore of a backup require a sync before any command.
+        let is_ignored = self.ignores_syncs && self.has_applied;
+        let pending = self.pending.take_if(|_| !is_ignored);
         pending.map_or(Ok(()), |(upto, library)| self.write(upto, &library, machine))
     }
 

@@ -13,7 +13,7 @@ use littleraft_wal::Disk;
 
 use super::World;
 use crate::state_machine::Simulated;
-use crate::state_machine::probe::DIVERGENCE_FILE;
+use crate::state_machine::probe::{DIVERGENCE_FILE, is_paused};
 use crate::volumes::{CommitWatch, Disks, Volume};
 
 /// The directory in which a repair keeps the old data.
@@ -56,7 +56,11 @@ impl<M: Simulated> World<'_, M> {
         let is_intact = volume.is_some_and(|volume| {
             !volume.is_corrupt && !volume.is_foreign && volume.directory_id == Some(id.directory_id)
         });
-        is_intact && !self.has_diverged(id.replica.0)
+        is_intact && !self.has_diverged(id.replica.0) && !self.is_paused(id.replica.0)
+    }
+
+    pub(crate) fn is_paused(&self, id: u64) -> bool {
+        is_paused(&self.hosts[&id].disk)
     }
 
     pub(crate) fn has_diverged(&self, id: u64) -> bool {
@@ -100,10 +104,10 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    /// Records that a replica has stopped because of its digest. If its state has not
-    /// diverged, the stop is reported as unexpected.
+    /// Records that a replica has stopped because of its digest. Without a majority, that can also
+    /// happen to an intact one. If no state has diverged, the stop is reported as unexpected.
     pub(super) fn record_divergence(&mut self, id: u64) {
-        if self.has_diverged(id) {
+        if self.ledger.lock().has_divergence {
             self.reach("divergence detected");
             let volume = self.volume(id);
             volume.is_corrupt = true;
@@ -229,6 +233,7 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn check_start_error(&mut self, id: u64, error: &StartError) -> bool {
         let is_mounted = self.hosts[&id].disk.is_mounted();
         let is_alone = self.initial_members.len() == 1 && self.member_file(id).is_none();
+        let stores_restores = self.hosts[&id].setup.stores_restores;
         let volume = self.volume(id);
         let point = match error.fatal_cause() {
             Some(FatalCause::NotMounted { .. }) if !is_mounted => "missing volume detected",
@@ -237,6 +242,11 @@ impl<M: Simulated> World<'_, M> {
             }
             Some(FatalCause::ForeignState) if volume.is_foreign => {
                 "foreign state rejected at startup"
+            }
+            // Without its snapshot, a restored state has no position, like the application's own data.
+            Some(FatalCause::ExistingState) if stores_restores && volume.is_corrupt => {
+                volume.needs_operator = true;
+                "uncommitted restore without its snapshot rejected"
             }
             _ if is_alone && matches!(error, StartError::StateWithoutLog) => {
                 volume.needs_operator = true;

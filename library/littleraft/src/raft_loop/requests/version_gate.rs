@@ -1,9 +1,9 @@
 //! Keeps a command out of the log until the cluster's state machine version allows it.
 //!
-//! The check is made here and not by the leader, whose binary may be too old to make it. The version
-//! never falls, so a command may pass as soon as this replica has committed the version that it
-//! needs. This replica may lag, however, so it rejects a command only after it has committed a read
-//! index (thesis §6.4). Later commands wait in the meantime, to keep their order.
+//! The check is made here and not by the leader, whose binary may be too old to make it. The
+//! version never falls, so a command may pass as soon as this replica has committed the version
+//! that it needs. This replica may lag, however, so it rejects a command only after it has
+//! committed a read index (thesis §6.4). Later commands wait in the meantime, to keep their order.
 
 use std::collections::VecDeque;
 use std::mem;

@@ -103,14 +103,15 @@ impl Compaction {
         start.max(self.sample_before(self.config.tail_bytes.min(free_bytes)))
     }
 
-    /// Records a local snapshot at `index`.
-    pub(crate) fn record_save(&mut self, index: u64) {
+    /// Records a local snapshot at `index`. One that `is_periodic` follows its predecessor within
+    /// seconds, so it keeps the tail, without which a short absence would require a transfer.
+    pub(crate) fn record_save(&mut self, index: u64, is_periodic: bool) {
         self.record_snapshot(index);
         // Compact only up to the older snapshot, so that the replica can fall back to it if the
         // newer snapshot is corrupt.
         if self.saved.len() == 2 {
             let mut compactable = self.saved[0];
-            if self.config.keeps_tail_before_snapshots {
+            if is_periodic || self.config.keeps_tail_before_snapshots {
                 compactable = compactable.min(self.tail_start(index));
             }
             self.compactable = self.compactable.max(compactable);

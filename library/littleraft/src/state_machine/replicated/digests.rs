@@ -1,23 +1,24 @@
-//! Detects diverged replicas by comparing state digests at the same index. This catches
-//! non-deterministic state machines and faulty memory.
+//! The log entries with which replicas compare their states and responses, and the findings.
 //!
-//! The leader periodically proposes [`Take`](DigestCommand::Take). Each process that this entry
-//! names reports its digest through the log, so that all replicas evaluate the same reports. A
-//! missing report does not count as agreement.
+//! The leader proposes [`Take`](DigestCommand::Take). Each process that this entry names reports
+//! its hashes through the log, so that all replicas evaluate the same reports. A missing report
+//! does not count as agreement.
 //!
 //! A process that started later is never named, so it skips the old comparisons in the log. Their
 //! reports may come from binaries with another digest function.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use littleraft_core::{Membership, ReplicaId};
+use littleraft_core::ReplicaId;
 use minicbor::{Decode, Encode};
+
+use crate::error::Unavailable;
 
 /// The payload of an entry of kind [`EntryKind::Digest`](littleraft_core::EntryKind::Digest).
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum DigestCommand {
-    /// Requests the digest of the state at this entry from the processes with these ids.
+pub(crate) enum DigestCommand {
+    /// Requests the digest of the state at this entry from the processes with these ids, of which
+    /// the last is the leader's. Without any, it ends the wait for the reports of a disputed one.
     #[n(0)]
     Take(#[n(0)] Vec<u64>),
     /// The digest that a replica computed.
@@ -25,18 +26,37 @@ pub enum DigestCommand {
     Report(#[n(0)] ReplicaId, #[n(1)] DigestReport),
 }
 
-/// The digest of a replica's state at one index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct DigestReport {
+/// The digest of a replica's state at one index. Release 0.3.0 knows only the first two fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct DigestReport {
     /// The index of the state.
     #[n(0)]
     pub index: u64,
     /// The digest.
     #[n(1)]
     pub digest: u64,
+    /// Whether the library has hashed the state, because the state machine has no `digest`.
+    #[cbor(n(2), default)]
+    pub is_automatic: bool,
+    /// Whether the replica has requested this comparison as the leader.
+    #[cbor(n(3), default)]
+    pub is_leader: bool,
+    /// Identifies the executable and the type of the state machine.
+    #[n(4)]
+    pub build: Option<u64>,
+    /// The hash of the responses since the previous comparison, if the replica has computed all.
+    #[n(5)]
+    pub responses: Option<u64>,
 }
 
-/// A comparison in which another replica had a different digest of the state.
+impl DigestReport {
+    /// Returns whether no upgrade can explain a difference between the two reports.
+    pub(crate) fn has_build_of(&self, other: &Self) -> bool {
+        self.build.is_some() && self.build == other.build
+    }
+}
+
+/// A comparison in which another replica had a different state, or different responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct DigestMismatch {
@@ -61,180 +81,80 @@ impl fmt::Display for DigestMismatch {
     }
 }
 
-/// The maximum number of digest comparisons while the state is unchanged. A comparison is repeated
-/// in case reports were lost or members were unavailable, but each comparison writes to the log.
-/// The limit ensures that an idle cluster eventually stops writing.
-const ATTEMPTS: u32 = 3;
-
-/// The state of the latest digest comparison.
-#[derive(Debug, Default)]
-pub(crate) struct Digests {
-    /// The number of comparisons left for the current state.
-    attempts_left: u32,
-    /// This replica's digest.
-    ours: Option<DigestReport>,
-    /// The digests that all replicas have reported for that index.
-    reported: BTreeMap<ReplicaId, u64>,
-    /// The last index at which a majority had this replica's digest.
-    pub(crate) last_match: Option<u64>,
-    pub(crate) last_mismatch: Option<DigestMismatch>,
+/// The finding that this replica has diverged from the history that the cluster serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Refutation {
+    /// This replica's report.
+    #[n(0)]
+    pub(crate) ours: DigestReport,
+    /// The index of the last comparison in which it has agreed with a majority, or zero.
+    #[n(1)]
+    pub(crate) agreed_at: u64,
+    /// A replica of the same executable, which continues.
+    #[n(2)]
+    pub(crate) peer: ReplicaId,
+    /// Whether the states were equal, and only the responses have differed.
+    #[n(3)]
+    pub(crate) has_equal_state: bool,
+    /// Whether the replica has since restarted with another executable.
+    #[cbor(skip)]
+    pub(crate) has_new_build: bool,
 }
 
-impl Digests {
-    /// Records that an entry other than a digest command was applied.
-    pub(crate) fn record_state_change(&mut self) {
-        self.attempts_left = ATTEMPTS;
+impl From<Refutation> for Unavailable {
+    fn from(refutation: Refutation) -> Self {
+        Self::Diverged(refutation.to_string())
     }
+}
 
-    /// Returns whether a digest comparison is due.
-    pub(crate) fn is_comparison_due(&self) -> bool {
-        self.attempts_left > 0
-    }
-
-    /// Records this replica's digest, which starts a new comparison.
-    pub(crate) fn start_comparison(&mut self, ours: DigestReport) {
-        self.forget();
-        self.attempts_left = self.attempts_left.saturating_sub(1);
-        self.ours = Some(ours);
-    }
-
-    /// Discards the current comparison, for example because a snapshot has replaced the state.
-    pub(crate) fn forget(&mut self) {
-        self.ours = None;
-        self.reported.clear();
-    }
-
-    /// Records a replica's report. Returns `true` if a majority of `voters` agrees on a digest that
-    /// differs from this replica's.
-    pub(crate) fn record_report(
-        &mut self,
-        by: ReplicaId,
-        theirs: DigestReport,
-        voters: &Membership,
-    ) -> bool {
-        let Some(ours) = self.ours.filter(|ours| ours.index == theirs.index) else {
-            return false;
+impl fmt::Display for Refutation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (first, last, peer) = (self.agreed_at + 1, self.ours.index, self.peer);
+        let (subject, exclusion) = if self.has_equal_state {
+            ("responses have", "mark that field of the response `#[serde(skip)]`")
+        } else {
+            ("state has", "implement a `digest` that omits it")
         };
-        self.reported.insert(by, theirs.digest);
-        let is_majority = |digest| voters.has_quorum(|id| self.reported.get(&id) == Some(&digest));
-        if is_majority(ours.digest) {
-            self.last_match = Some(ours.index);
-            if self.attempts_left < ATTEMPTS {
-                // The state has not changed since the digest was taken.
-                self.attempts_left = 0;
-            }
-        }
-        if ours.digest == theirs.digest {
-            return false;
-        }
-        let is_outvoted = is_majority(theirs.digest);
-        // A third digest must not hide that a majority has agreed in this comparison.
-        if is_outvoted || self.last_mismatch.is_none_or(|last| last.index != ours.index) {
-            self.last_mismatch = Some(DigestMismatch { index: ours.index, peer: by, is_outvoted });
-        }
-        is_outvoted
+        write!(
+            f,
+            "this replica is paused, because its {subject} diverged from replica {peer} within \
+             entries {first} to {last}; {}; repair one paused replica at a time: stop it, move its \
+             data directory aside, and start it again; if the difference is harmless, {exclusion} \
+             or set `Config::digest_interval = None` instead, either of which ends the pause",
+            if self.has_new_build { NEW_BUILD_HINT } else { CAUSES_HINT }
+        )
     }
 }
+
+const CAUSES_HINT: &str = "usually, `apply` depends on the system clock instead of `context.time`, \
+    on random numbers, on the order of a hash table or on a `serde(skip)` field, or the data was \
+    edited or restored from a disk image; correct the program, and restart all replicas, beginning \
+    with those that are not paused";
+const NEW_BUILD_HINT: &str = "its program has changed since, so it resumes by itself if its state \
+    agrees again, and otherwise needs a repair";
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use littleraft_core::{Codec, Member};
+    use littleraft_core::Codec;
 
     use super::*;
 
-    fn voters(count: u64) -> Membership {
-        Membership::initial((1..=count).map(|id| Member::voter(id, "")))
-    }
-
-    fn report(index: u64, digest: u64) -> DigestReport {
-        DigestReport { index, digest }
-    }
-
-    #[test]
-    fn only_replica_that_differs_from_majority_stops() {
-        let three = voters(3);
-        let mut digests = Digests::default();
-        digests.start_comparison(report(7, 1));
-        assert!(!digests.record_report(ReplicaId(1), report(7, 1), &three));
-        assert!(
-            !digests.record_report(ReplicaId(2), report(7, 9), &three),
-            "a tie is not a divergence"
-        );
-        assert_eq!(digests.last_match, None);
-        assert!(!digests.record_report(ReplicaId(3), report(7, 1), &three));
-        assert_eq!(digests.last_match, Some(7));
-        digests.start_comparison(report(9, 1));
-        assert!(!digests.record_report(ReplicaId(2), report(9, 2), &three));
-        assert!(digests.record_report(ReplicaId(3), report(9, 2), &three));
-    }
-
-    #[test]
-    fn third_digest_does_not_hide_the_majority() {
-        let mut digests = Digests::default();
-        digests.start_comparison(report(7, 1));
-        for (by, digest) in [(2, 8), (3, 8), (4, 8), (5, 9)] {
-            digests.record_report(ReplicaId(by), report(7, digest), &voters(5));
-        }
-        assert!(digests.last_mismatch.unwrap().is_outvoted);
-    }
-
-    #[test]
-    fn missing_report_is_not_agreement() {
-        let three = voters(3);
-        let mut digests = Digests::default();
-        assert!(
-            !digests.record_report(ReplicaId(2), report(7, 1), &three),
-            "this replica has no digest yet"
-        );
-        digests.start_comparison(report(8, 1));
-        for by in [2, 3] {
-            let late = digests.record_report(ReplicaId(by), report(7, 2), &three);
-            assert!(!late, "reports for another index should be ignored");
-        }
-        assert!(!digests.record_report(ReplicaId(1), report(8, 1), &three));
-        assert_eq!(digests.last_match, None, "one report is not a majority");
-    }
-
-    #[test]
-    fn unchanged_state_is_compared_a_bounded_number_of_times() {
-        let three = voters(3);
-        let mut digests = Digests::default();
-        assert!(!digests.is_comparison_due(), "nothing was applied");
-        digests.record_state_change();
-        digests.start_comparison(report(7, 1));
-        digests.record_report(ReplicaId(1), report(7, 1), &three);
-        assert!(digests.is_comparison_due(), "the others' reports are lost");
-        digests.record_report(ReplicaId(2), report(7, 1), &three);
-        assert!(!digests.is_comparison_due(), "two of three agree");
-
-        digests.record_state_change();
-        digests.start_comparison(report(9, 1));
-        digests.record_state_change();
-        for by in [1, 2, 3] {
-            digests.record_report(ReplicaId(by), report(9, 1), &three);
-        }
-        assert!(digests.is_comparison_due(), "the agreement is about an older state");
-
-        let attempts = (10..).take_while(|index| {
-            let is_due = digests.is_comparison_due();
-            digests.start_comparison(report(*index, 1));
-            is_due
-        });
-        assert_eq!(
-            attempts.count(),
-            ATTEMPTS as usize,
-            "attempts should be limited without reports"
-        );
-    }
-
     #[test]
     fn digest_command_round_trips() {
+        let report = DigestReport { build: Some(6), is_leader: true, ..DigestReport::default() };
         for command in
-            [DigestCommand::Take(vec![1, 2]), DigestCommand::Report(ReplicaId(3), report(4, 5))]
+            [DigestCommand::Take(vec![1, 2]), DigestCommand::Report(ReplicaId(3), report)]
         {
             assert_eq!(DigestCommand::from_bytes(command.to_bytes()), Ok(command));
         }
         assert!(DigestCommand::from_bytes(Bytes::from_static(&[7])).is_err());
+    }
+
+    #[test]
+    fn report_of_0_3_0_has_no_build() {
+        let report = DigestReport::from_bytes(Bytes::from_static(&[0x82, 4, 5])).unwrap();
+        assert_eq!(report, DigestReport { index: 4, digest: 5, ..DigestReport::default() });
+        assert!(!report.has_build_of(&report));
     }
 }

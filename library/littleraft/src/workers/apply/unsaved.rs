@@ -74,7 +74,12 @@ impl UnsavedChanges {
     /// Returns when a state of `bytes` is due for a snapshot.
     pub(super) fn deadline(&self, bytes: usize) -> Option<Instant> {
         let first = self.first.as_ref()?;
-        let cost = DELAY_PER_SNAPSHOT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
+        let cost = DELAY_PER_SNAPSHOT + delay_for_size(bytes);
         Some(first.at + self.min_delay.max(cost * first.replicas))
     }
+}
+
+/// Returns the part of the delay that a state of `bytes` causes.
+pub(super) fn delay_for_size(bytes: usize) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
 }

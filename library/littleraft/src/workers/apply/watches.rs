@@ -8,15 +8,18 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::error::ReadError;
+use crate::error::{ReadError, Unavailable};
 use crate::runtime::panics::contain_panic;
-use crate::runtime::pending::{Owned, Responder};
+use crate::runtime::pending::{Owned, Responder, Ticket};
 
 /// Checks a state, and returns whether the caller still waits. It is `None` after the watch ends.
 type Check<M> = Option<Box<dyn FnMut(&M) -> bool + Send>>;
 
 /// The replica's end of a watch. Dropping it fails the request.
-pub(crate) struct Watch<M>(Weak<Mutex<Check<M>>>);
+pub(crate) struct Watch<M> {
+    check: Weak<Mutex<Check<M>>>,
+    ticket: Ticket,
+}
 
 impl<M: 'static> Watch<M> {
     /// Returns a watch, and the part of it that the caller must own.
@@ -24,6 +27,7 @@ impl<M: 'static> Watch<M> {
         responder: Responder<T, ReadError>,
         mut find: impl FnMut(&M) -> Option<T> + Send + 'static,
     ) -> (Self, Owned) {
+        let ticket = responder.ticket();
         let mut responder = Some(responder);
         let check: Check<M> = Some(Box::new(move |machine| {
             let found = catch_unwind(AssertUnwindSafe(|| find(machine)));
@@ -35,7 +39,7 @@ impl<M: 'static> Watch<M> {
             responder.is_some()
         }));
         let check = Arc::new(Mutex::new(check));
-        (Self(Arc::downgrade(&check)), check)
+        (Self { check: Arc::downgrade(&check), ticket }, check)
     }
 }
 
@@ -45,11 +49,15 @@ impl<M> Watch<M> {
         self.access(|check| check.as_mut().is_some_and(|check| check(machine))) == Some(true)
     }
 
+    pub(crate) fn reject(self, cause: Unavailable) {
+        self.ticket.reject(cause);
+    }
+
     /// Calls `f`, unless the caller has dropped the watch. The caller never takes the lock, so its
     /// code may run under it. Both `f` and the last reference can drop the closure, which may
     /// panic.
     fn access<T>(&self, f: impl FnOnce(&mut Check<M>) -> T) -> Option<T> {
-        let check = self.0.upgrade()?;
+        let check = self.check.upgrade()?;
         let access = move || f(&mut check.lock());
         contain_panic("drop", access).ok()
     }
@@ -66,7 +74,7 @@ impl<M> Drop for Watch<M> {
 pub(crate) fn add_watch<M>(watches: &mut Vec<Watch<M>>, watch: Option<Watch<M>>) {
     let Some(watch) = watch else { return };
     if watches.len() == watches.capacity() {
-        watches.retain(|watch| watch.0.strong_count() > 0);
+        watches.retain(|watch| watch.check.strong_count() > 0);
         // The spare capacity amortizes the scan.
         watches.reserve(watches.len());
     }

@@ -1,0 +1,106 @@
+//! The applier's reads: when they may see the state, and how long they may delay commands.
+
+use std::time::Duration;
+
+use littleraft_core::LogId;
+
+use super::watches::{Watch, add_watch};
+use super::{Applier, ApplyWork};
+use crate::error::Unavailable;
+use crate::runtime::pending::Ticket;
+use crate::state_machine::raw::{Kind, RawStateMachine};
+use crate::storage::Storage;
+use crate::workers::Report;
+
+/// The reads that were received together may run for this fraction of the timeout. The remaining
+/// ones are rejected if newer work is waiting, so that no request waits for more than two rounds.
+pub(super) const READ_SHARE: u32 = 8;
+
+/// A read of the state machine.
+pub(crate) struct StateRead<M> {
+    /// The index that must be applied first.
+    pub(crate) index: u64,
+    /// The local request, unless the read answers a leader query.
+    pub(crate) ticket: Option<Ticket>,
+    /// Whether this is a stale read, which has no timeout, but should not wait indefinitely.
+    pub(crate) is_stale: bool,
+    /// Receives the state machine and its applied index. Returns a watch to repeat the read.
+    pub(crate) run: Box<dyn FnOnce(&M, u64) -> Option<Watch<M>> + Send>,
+}
+
+impl<M> StateRead<M> {
+    /// Returns whether the read still needs a result.
+    pub(crate) fn is_open(&self) -> bool {
+        self.ticket.as_ref().is_none_or(|ticket| !ticket.is_over())
+    }
+}
+
+/// Returns the stored commit index, or the position of the join if that is later.
+pub(super) fn readable_from(storage: &Storage) -> LogId {
+    let log = &storage.restored;
+    // The first entry replaces the factory's state.
+    let committed = log.hard_state.commit_index.max(1);
+    let joined_at = log.hard_state.lost_up_to.filter(|position| position.index >= committed);
+    joined_at.unwrap_or(LogId::new(committed, u64::MAX))
+}
+
+impl<M: RawStateMachine> Applier<M> {
+    /// Lets the reads whose index is applied overtake the rest of a slow batch, until they have
+    /// exhausted their budget. The duration of the last `slice` is added to that budget, because
+    /// under sustained load the work never runs out, and the budget is never reset.
+    pub(super) fn prefer_ready_reads(&mut self, slice: Duration) {
+        if self.read_budget.is_zero() {
+            return;
+        }
+        self.read_budget = (self.read_budget + slice).min(self.timeout / READ_SHARE);
+        self.work.extend(self.queue.take_all());
+        let applied = self.applied();
+        let is_ready =
+            |work: &ApplyWork<M>| matches!(work, ApplyWork::Read(read) if read.index <= applied);
+        self.work.make_contiguous().sort_by_key(|work| !is_ready(work));
+    }
+
+    pub(super) fn read(&mut self, read: StateRead<M>) {
+        if read.is_stale && !self.is_readable() {
+            return self.postpone(read);
+        }
+        if let Some(ticket) = &read.ticket
+            && self.read_budget.is_zero()
+            && !self.queue.is_empty()
+        {
+            return ticket.reject(Unavailable::Busy);
+        }
+        let started_at = self.workers.host.coarse_uptime();
+        let watch = (read.run)(&self.state.machine, self.state.visible_index());
+        let watch = watch.filter(|watch| !self.is_readable() || watch.check(&self.state.machine));
+        add_watch(&mut self.watches, watch);
+        let elapsed = self.workers.host.coarse_uptime() - started_at;
+        self.read_budget = self.read_budget.saturating_sub(elapsed);
+    }
+
+    fn is_readable(&self) -> bool {
+        // A later leader may have dropped the entry, and then has fewer entries but all that count.
+        M::Kind::IS_WITNESS
+            || self.state.visible_index() >= self.readable_from.index
+            || self.state.position().term > self.readable_from.term
+    }
+
+    fn postpone(&mut self, read: StateRead<M>) {
+        if let Some(ticket) = &read.ticket {
+            ticket.set_timeout_error(Unavailable::NotReached(self.readable_from.index).into());
+            self.workers.report(Report::ReadWaiting(ticket.clone()));
+        }
+        // The reads time out in order.
+        self.early_reads.drain(..self.early_reads.partition_point(|read| !read.is_open()));
+        self.early_reads.push(read);
+    }
+
+    /// Checks the watches, and serves the reads that have waited for a readable state.
+    pub(super) fn check_watches(&mut self) {
+        if self.is_readable() {
+            self.watches.retain(|watch| watch.check(&self.state.machine));
+            let reads = self.early_reads.drain(..).filter(StateRead::is_open);
+            self.work.extend(reads.map(ApplyWork::Read));
+        }
+    }
+}
