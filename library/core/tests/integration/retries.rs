@@ -8,8 +8,8 @@ use littleraft_core::message::{
     AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVoteReply,
 };
 use littleraft_core::{
-    EntryKind, HardState, Index, Input, Instant, LogId, Message, Now, Proposal, Raft, Restored,
-    SnapshotMeta, State,
+    Entry, EntryKind, HardState, Index, Input, Instant, LogId, Message, Now, Proposal, Raft,
+    Restored, SnapshotMeta, State,
 };
 
 use crate::peer::{config, message, voters};
@@ -115,4 +115,33 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
     let has_entries =
         |body: &Body| matches!(body, Body::AppendEntries(append) if !append.entries.is_empty());
     assert!(sent.iter().any(|message| has_entries(&message.body)), "{sent:?}");
+}
+
+#[test]
+fn outdated_fetch_is_not_sent() {
+    let (mut raft, now) = leader(0);
+    let outdated = raft.outputs(now).fetch.pop().unwrap();
+    let reply = Body::AppendEntriesReply(AppendEntriesReply {
+        request: RequestHeader::default(),
+        promise: Duration::ZERO,
+        is_eligible_to_lead: true,
+        is_slow: false,
+        outcome: AppendOutcome::Matched(Index(5)),
+    });
+    raft.step(now, Input::Message(message(2, raft.term(), reply).into()));
+    let current = raft.outputs(now).fetch.pop().unwrap();
+
+    let sent_counts = [outdated, current].map(|fetch| {
+        let entry = Entry {
+            position: LogId::new(fetch.first, 1),
+            proposal: 0,
+            kind: EntryKind::Noop,
+            time: 0,
+            checksum: 0,
+            payload: Bytes::new(),
+        };
+        raft.step(now, Input::Fetched(fetch.to, vec![entry]));
+        raft.outputs(now).messages.len()
+    });
+    assert_eq!(sent_counts, [0, 1]);
 }
