@@ -109,7 +109,11 @@ fn serve_light_client(
 fn slow_down(world: &mut World<'_, impl Simulated>, durations: &[(Work, u64)]) {
     world.log_event(format!("all workers become slow: {durations:?}"));
     for id in world.members() {
-        world.hosts[&id].work.set(durations.iter().copied());
+        // The hosts must be equally fast although their clocks drift. A slower one falls further
+        // and further behind during a flood, and is right to reject its clients.
+        let host = &world.hosts[&id];
+        let on_its_clock = |nanos| host.clock.read(nanos) - host.clock.read(0);
+        host.work.set(durations.iter().map(|(work, nanos)| (*work, on_its_clock(*nanos))));
     }
 }
 
