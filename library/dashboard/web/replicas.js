@@ -33,6 +33,7 @@ export function Replicas({ frame, act }) {
 function Row({ replica, leader, range, act }) {
   const words = useWords();
   const isRunning = replica.condition === 'runs';
+  const isPaused = isRunning && replica.faults?.some(kind => kind === 'diverged' || kind === 'apply-paused');
   const follower = leader?.followers?.find(({ id }) => id === replica.id);
   const state = [words.parts[replica.part], isRunning ? words.states[replica.state] : words.conditions[replica.condition]];
   return html`
@@ -41,7 +42,7 @@ function Row({ replica, leader, range, act }) {
       <td role="cell" class="state">${state.filter(Boolean).join(' · ')}</td>
       <td role="cell" class="term">${words.term} ${termOf(replica)}</td>
       <td role="cell" class="log">${replica.is_inferred ? html`<span class="meaning">${words.noReport}</span>` : html`<${Log} log=${replica.log} range=${range} />`}</td>
-      <td role="cell" class="behind">${follower && lag(words, leader, follower)}</td>
+      <td role="cell" class="behind">${isPaused ? words.conditions.paused : follower && lag(words, leader, follower)}</td>
       <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}
         ${isRunning && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>
       ${act && html`<td role="cell" class="actions"><${Actions} replica=${replica} leader=${leader} act=${act} /></td>`}
