@@ -10,6 +10,7 @@ mod authority;
 mod faulty_disk;
 mod files;
 pub mod fixtures;
+mod seeds;
 mod skipped;
 mod wait;
 mod watchdog;
@@ -20,6 +21,7 @@ pub use authority::{Authority, Issued, Side};
 #[cfg(feature = "disk")]
 pub use faulty_disk::FaultyDisk;
 pub use files::copy_dir;
+pub use seeds::seeds;
 pub use skipped::skipped;
 #[cfg(feature = "tokio")]
 pub use wait::eventually_async;

@@ -1,25 +1,16 @@
 //! Random faults, under which no group may lose or repeat a write.
-//!
-//! `LITTLE_RAFT_SEED` and `LITTLE_RAFT_SEEDS` set the first seed and the number of seeds.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::ops::RangeInclusive;
 
 use futures_util::future::{join, join_all};
 use littleraft::membership::MemberChange;
+use littleraft_test_support::seeds;
 use littleraft_testing::Test;
 use tokio::time::{Instant, sleep};
 
 use crate::common::{Cluster, SECOND, app};
 
 const GROUPS: u64 = 4;
-
-fn seeds() -> RangeInclusive<u64> {
-    let number = |name, default| env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("LITTLE_RAFT_SEED", 1);
-    first..=first + number("LITTLE_RAFT_SEEDS", 3) - 1
-}
 
 /// Writes to a group for 40 seconds, and returns the acknowledged commands.
 async fn write(group: Cluster, name: u64) -> Vec<String> {
@@ -70,7 +61,7 @@ async fn run(cluster: &Cluster) {
 
 #[tokio::test(start_paused = true)]
 async fn groups_keep_their_writes_under_random_faults() {
-    let test = Test::new(app(GROUPS).compare(|journal| journal.0.len())).seeds(seeds());
+    let test = Test::new(app(GROUPS).compare(|journal| journal.0.len())).seeds(seeds(3));
     test.run(async |cluster| run(&cluster).await).await;
 }
 

@@ -5,9 +5,8 @@ use littleraft::{Context, StateMachine};
 use littleraft_groups::{Error, Groups};
 use littleraft_testing::App;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
-use crate::common::{Cluster, SECOND, test, write_all};
+use crate::common::{Cluster, test, write_all};
 
 const GROUPS: u64 = 3;
 
@@ -35,7 +34,9 @@ async fn upgrade(cluster: &Cluster, id: u64) -> Groups<Next> {
     cluster.groups(id).stop().await.unwrap();
     let app = App::groups(GROUPS, |_, builder, _| builder.start(Next::default));
     let groups = cluster.start_groups(id, &app).unwrap();
-    sleep(3 * SECOND).await;
+    for group in 0..GROUPS {
+        groups.get(group).unwrap().read(|_| ()).await.unwrap();
+    }
     groups
 }
 

@@ -125,7 +125,7 @@ pub struct Config {
     /// replica.
     pub digest_interval: Option<Duration>,
     /// Whether a diverged replica stops instead of pausing, and then refuses to start. Defaults to
-    /// `false`. Set it if your application reads its state other than through the replica.
+    /// `false`.
     ///
     /// A majority then stops a replica even if it runs another executable, so all your releases
     /// must compute the same `digest` for the same state, which a derived `Hash` does not.

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 use super::event::Repair;
 use super::membership::Membership;
 use crate::error::{JoinError, Rejected, StopReason};
-use crate::state_machine::replicated::digests::{DigestMismatch, Refutation};
+use crate::state_machine::replicated::digests::{DigestMismatch, Divergence};
 
 /// A snapshot of a replica's status, returned by `Replica::status`. Errors are serialized as text.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -132,8 +132,8 @@ impl ApplyError {
         Self { kind: error.kind(), message: message.into() }
     }
 
-    pub(crate) fn diverged(refutation: Refutation) -> Self {
-        Self { kind: io::ErrorKind::InvalidData, message: refutation.to_string().into() }
+    pub(crate) fn diverged(divergence: Divergence) -> Self {
+        Self { kind: io::ErrorKind::InvalidData, message: divergence.to_string().into() }
     }
 }
 

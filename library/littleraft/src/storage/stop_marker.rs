@@ -8,7 +8,7 @@ use std::sync::Arc;
 use littleraft_wal::Disk;
 
 use super::is_present;
-use super::refutation_file::REFUTED;
+use super::pause_marker::PauseMarker;
 use crate::error::{FatalCause, StartError, StopReason};
 
 /// A file in the data directory, which records a member of the cluster that this one duplicates.
@@ -59,7 +59,7 @@ impl StopMarker {
     /// Also fails if a comparison has paused the replica, because no peer could end that pause.
     pub fn check_survivor(&self) -> Result<(), StartError> {
         self.check()?;
-        if is_present(&*self.disk, &self.dir.join(REFUTED))? {
+        if PauseMarker::exists(&*self.disk, &self.dir)? {
             return Err(StartError::Config(
                 "this replica is paused because its state has diverged; choose another survivor, \
                  or accept its state by starting it once with `digest_interval = None`"

@@ -5,8 +5,10 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, Unavailable};
+use littleraft::request::ProposeOptions;
 use littleraft::status::State;
 use littleraft::{Builder, Context, Replica, StateMachine};
+use littleraft_test_support::seeds;
 use littleraft_testing::{App, Test, Work};
 use serde::{Deserialize, Serialize};
 
@@ -193,6 +195,20 @@ fn outvoted_leader_resigns_and_serves_nothing() {
 }
 
 #[test]
+fn commands_that_wait_when_the_replica_pauses_are_rejected() {
+    let hosts = Hosts::new();
+    let [wrong, second, _third] = start_with_wrong_leader(&hosts, false);
+    make_leader(&second);
+    hosts.hub().slow_down(1, Work::Apply, SECOND / 10);
+    let options = || ProposeOptions::new().timeout(600 * SECOND);
+    let mut burst: Vec<_> =
+        (0..1000).map(|_| wrong.propose_with(Command::Deposit(100), options())).collect();
+    await_pause(&wrong);
+    let last = wait(burst.pop().unwrap());
+    assert!(matches!(last, Err(ProposeError::Unavailable(Unavailable::Diverged(_)))), "{last:?}");
+}
+
+#[test]
 fn error_names_the_entries_the_causes_and_the_remedies() {
     let hosts = Hosts::new();
     let [wrong, ..] = start_with_wrong_leader(&hosts, false);
@@ -222,7 +238,7 @@ fn paused_replica_completes_the_quorum_and_saves_no_snapshot() {
 }
 
 #[test]
-fn wiped_replica_never_receives_the_refuted_state() {
+fn wiped_replica_never_receives_the_diverged_state() {
     let hosts = Hosts::new();
     let [wrong, second, third] = start_with_wrong_leader(&hosts, false);
     deposit(&wrong);
@@ -446,7 +462,6 @@ fn large_state_is_hashed_less_often_unless_it_has_a_cheap_copy() {
     assert!(comparisons(true) > 4);
 }
 
-/// `LITTLE_RAFT_SEEDS` sets the number of seeds of the tests with random faults.
 #[tokio::test(start_paused = true)]
 async fn correct_state_machine_raises_no_alarm_under_random_faults() {
     let app = App::with(|builder, _| {
@@ -454,7 +469,7 @@ async fn correct_state_machine_raises_no_alarm_under_random_faults() {
         let config = test_config(|config| config.digest_interval = Some(SECOND / 2));
         builder.config(config).start(move || Shop::<0> { has_copies, ..Shop::default() })
     });
-    let test = Test::new(app).seeds(1..=3);
+    let test = Test::new(app).seeds(seeds(3));
     test.run(async |cluster| {
         cluster.inject_faults();
         for turn in 0..40 {
@@ -480,7 +495,7 @@ async fn planted_divergence_is_contained_under_random_faults() {
         let config = test_config(|config| config.digest_interval = Some(SECOND / 2));
         builder.config(config).start(move || Shop::<0> { fee, ..Shop::default() })
     });
-    let test = Test::new(app).seeds(1..=3);
+    let test = Test::new(app).seeds(seeds(3));
     test.run(async |cluster| {
         for turn in 0..20 {
             let id = 1 + cluster.random(3);

@@ -5,7 +5,7 @@ use littleraft_wal::Disk;
 
 use super::volume::stop_host;
 use crate::state_machine::Simulated;
-use crate::state_machine::probe::{DIVERGENCE_FILE, refutation_file};
+use crate::state_machine::probe::{DIVERGENCE_FILE, pause_marker};
 use crate::world::World;
 
 /// Changes the digest of a running replica. Returns `false` if it has no state.
@@ -24,9 +24,9 @@ pub(super) fn end_undetected_divergence(world: &mut World<'_, impl Simulated>) {
             if !world.ledger.lock().has_divergence {
                 world.violate("no false alarms", format!("{id} is paused without a divergence"));
             }
-            world.reach("refuted member paused");
+            world.reach("diverged member paused");
             stop_host(world, id);
-            world.hosts[&id].disk.delete(&refutation_file());
+            world.hosts[&id].disk.delete(&pause_marker());
         }
         if world.has_diverged(id) && !world.volume(id).is_known_diverged {
             stop_host(world, id);

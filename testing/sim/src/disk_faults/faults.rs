@@ -14,7 +14,7 @@ use crate::events::SimEvent;
 use crate::fault::Faults;
 use crate::settings::Options;
 use crate::state_machine::Simulated;
-use crate::state_machine::probe::refutation_file;
+use crate::state_machine::probe::pause_marker;
 use crate::volumes::{DIRECTORIES, Volume};
 use crate::world::World;
 
@@ -138,7 +138,7 @@ fn corrupt_file(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     let mut paths = host.disk.paths();
     paths.retain(|path| path.extension().is_none_or(|extension| extension != "part"));
     // The checks take this file to mean that the replica is paused.
-    paths.retain(|path| *path != refutation_file());
+    paths.retain(|path| *path != pause_marker());
     // The log of a joining replica has no checkpoint.
     paths.retain(|path| !is_joining || path.extension().is_none_or(|extension| extension != "wal"));
     let path: PathBuf = world.random.pick(&paths);

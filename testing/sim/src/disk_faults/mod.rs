@@ -52,7 +52,7 @@ pub(crate) const COVERAGE_POINTS: &[&str] = &[
     "all members corrupt, and nothing erased",
     "cluster with a witness",
     "divergence detected",
-    "refuted member paused",
+    "diverged member paused",
     "diverged member refused to restart",
     "disk faults on several members at once",
     "disk faults on all members at once",

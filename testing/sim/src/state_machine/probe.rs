@@ -31,7 +31,7 @@ pub(crate) const FOREIGN_TAG: u64 = u64::MAX;
 /// A file that marks the state as diverged. It is moved and deleted together with the state.
 pub(crate) const DIVERGENCE_FILE: &str = "machine/divergence.tmp";
 /// The file in the data directory with which the library keeps a diverged replica paused.
-const REFUTATION_FILE: &str = "refuted";
+const PAUSE_MARKER: &str = "refuted";
 /// The kind of the transient errors that are injected into `apply`.
 const TRANSIENT: io::ErrorKind = io::ErrorKind::ResourceBusy;
 /// The size up to which the responses of a run cannot fill the cache of the sessions.
@@ -176,13 +176,13 @@ impl<M: RawStateMachine> Probe<M> {
     }
 }
 
-pub(crate) fn refutation_file() -> PathBuf {
-    Path::new(LOG_DIR).join(REFUTATION_FILE)
+pub(crate) fn pause_marker() -> PathBuf {
+    Path::new(LOG_DIR).join(PAUSE_MARKER)
 }
 
 /// Returns whether a comparison has paused the replica on this disk.
 pub(crate) fn is_paused(disk: &SimDisk) -> bool {
-    disk.open(&refutation_file()).is_ok()
+    disk.open(&pause_marker()).is_ok()
 }
 
 /// A view whose output differs in each call, in its first byte.

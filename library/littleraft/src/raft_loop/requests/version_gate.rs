@@ -73,6 +73,12 @@ impl<R: Send + 'static> VersionGate<R> {
         }
     }
 
+    /// Passes on all commands without a check, so that `proposals` can reject them.
+    pub(crate) fn release_all(&mut self, proposals: &mut PendingProposals<R>) {
+        let commands = self.checked.drain(..).chain(self.waiting.drain(..));
+        commands.for_each(|command| proposals.add(command));
+    }
+
     /// Records the answer to a request for a read index, if that request is the current check.
     pub(crate) fn confirm(&mut self, number: u64, read_index: &Result<u64, Rejection>) {
         if matches!(self.check, Check::Sent(sent) if sent == number) {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use littleraft_core::{LogId, Membership, ReplicaId};
 
-use super::digests::{DigestMismatch, DigestReport, Refutation};
+use super::digests::{DigestMismatch, DigestReport, Divergence};
 
 /// A comparison in which this replica takes part.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(crate) struct Verdict {
     /// Whether the reports differ, and the winner depends on a missing one.
     pub(crate) is_disputed: bool,
     pub(crate) mismatch: Option<DigestMismatch>,
-    pub(crate) refutation: Option<Refutation>,
+    pub(crate) divergence: Option<Divergence>,
 }
 
 /// The values that the replicas have reported for the state, or for the responses.
@@ -77,7 +77,7 @@ impl Comparison {
             mismatch: self
                 .mismatch(&ours, &states, ours.digest)
                 .or_else(|| self.mismatch(&ours, &responses, ours.responses?)),
-            refutation: refuted_by.map(|peer| Refutation {
+            divergence: refuted_by.map(|peer| Divergence {
                 ours,
                 agreed_at,
                 peer,
@@ -161,7 +161,7 @@ mod tests {
 
     fn refuted(voters: u64, reports: &[DigestReport], is_closed: bool) -> Vec<u64> {
         let verdicts = (1..).zip(verdicts(voters, reports, is_closed));
-        verdicts.filter(|(_, verdict)| verdict.refutation.is_some()).map(|(id, _)| id).collect()
+        verdicts.filter(|(_, verdict)| verdict.divergence.is_some()).map(|(id, _)| id).collect()
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl fmt::Display for DigestMismatch {
 
 /// The finding that this replica has diverged from the history that the cluster serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Refutation {
+pub(crate) struct Divergence {
     /// This replica's report.
     #[n(0)]
     pub(crate) ours: DigestReport,
@@ -101,13 +101,13 @@ pub(crate) struct Refutation {
     pub(crate) has_new_build: bool,
 }
 
-impl From<Refutation> for Unavailable {
-    fn from(refutation: Refutation) -> Self {
-        Self::Diverged(refutation.to_string())
+impl From<Divergence> for Unavailable {
+    fn from(divergence: Divergence) -> Self {
+        Self::Diverged(divergence.to_string())
     }
 }
 
-impl fmt::Display for Refutation {
+impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (first, last, peer) = (self.agreed_at + 1, self.ours.index, self.peer);
         let (subject, exclusion) = if self.has_equal_state {

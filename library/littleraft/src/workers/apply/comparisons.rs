@@ -1,7 +1,7 @@
 //! The applier's part in the comparisons of the replicas: it hashes the state when the log requests
-//! that, evaluates the reports, and withholds a state that they refute.
+//! that, evaluates the reports, and pauses the replica if they show that it has diverged.
 //!
-//! A refuted replica applies no further entries. If it restarts with another executable, which may
+//! A diverged replica applies no further entries. If it restarts with another executable, which may
 //! have corrected a false alarm, it applies entries again. It still serves nothing and reports no
 //! digest until another replica has reported the same state.
 
@@ -21,10 +21,10 @@ use crate::state_machine::raw::RawStateMachine;
 use crate::state_machine::replicated::ReplicatedState;
 use crate::state_machine::replicated::comparison::{Comparison, Verdict};
 use crate::state_machine::replicated::digests::{
-    DigestCommand, DigestMismatch, DigestReport, Refutation,
+    DigestCommand, DigestMismatch, DigestReport, Divergence,
 };
 use crate::status::ApplyError;
-use crate::storage::refutation_file::RefutationFile;
+use crate::storage::pause_marker::PauseMarker;
 use crate::workers::{ComparisonNeed, Report};
 
 /// The maximum number of comparisons while the state is unchanged. A comparison is repeated in case
@@ -39,8 +39,6 @@ pub(crate) struct Comparisons {
     /// This replica and its process, if comparisons are enabled.
     own: Option<(ReplicaId, u64)>,
     stop_on_divergence: bool,
-    /// Whether the state machine has ever had a digest.
-    has_digest: bool,
     /// The number of comparisons left for the current state.
     attempts_left: u32,
     need: ComparisonNeed,
@@ -50,9 +48,9 @@ pub(crate) struct Comparisons {
     /// The last index at which a majority had this replica's digest.
     last_match: Option<u64>,
     last_mismatch: Option<DigestMismatch>,
-    /// The reason why the state is withheld, if it is.
-    pub(crate) refutation: Option<Refutation>,
-    file: RefutationFile,
+    /// Set if the state has diverged, and must not be used.
+    pub(crate) divergence: Option<Divergence>,
+    file: PauseMarker,
 }
 
 impl Comparisons {
@@ -60,36 +58,35 @@ impl Comparisons {
     /// that has caused it. This may block.
     pub(crate) fn open<M: RawStateMachine>(
         state: &ReplicatedState<M>,
-        file: RefutationFile,
+        file: PauseMarker,
         config: &Config,
         host: &dyn Host,
     ) -> Result<Self, StartError> {
-        let mut refutation = file.read()?;
-        let is_obsolete = |found: &mut Refutation| {
+        let mut divergence = file.read()?;
+        let is_obsolete = |found: &mut Divergence| {
             let is_replaced = found.ours.is_automatic && !found.has_equal_state;
             config.digest_interval.is_none() || is_replaced && state.digest().is_some()
         };
-        if refutation.take_if(is_obsolete).is_some() {
+        if divergence.take_if(is_obsolete).is_some() {
             file.remove().map_err(StorageError::from)?;
         }
-        if let Some(found) = &mut refutation {
+        if let Some(found) = &mut divergence {
             found.has_new_build = found.ours.build != build_id::<M>(host);
         }
         Ok(Self {
             own: None,
             stop_on_divergence: config.stop_on_divergence,
-            has_digest: M::HASHING.is_some(),
             attempts_left: 0,
-            need: ComparisonNeed::default(),
+            need: ComparisonNeed { is_possible: M::HASHING.is_some(), ..ComparisonNeed::default() },
             current: None,
             unsent: None,
             last_match: None,
-            last_mismatch: refutation.map(|Refutation { ours, peer, .. }| DigestMismatch {
+            last_mismatch: divergence.map(|Divergence { ours, peer, .. }| DigestMismatch {
                 index: ours.index,
                 peer,
                 is_outvoted: false,
             }),
-            refutation,
+            divergence,
             file,
         })
     }
@@ -108,9 +105,9 @@ impl Comparisons {
         }
     }
 
-    /// Returns whether this executable has been refuted, so that no more entries are applied.
+    /// Returns whether the state has diverged under this executable, so that no more entries are applied.
     pub(super) fn is_paused(&self) -> bool {
-        self.refutation.is_some_and(|found| !found.has_new_build)
+        self.divergence.is_some_and(|found| !found.has_new_build)
     }
 
     /// Records that an entry other than a digest command was applied.
@@ -118,7 +115,7 @@ impl Comparisons {
         self.attempts_left = ATTEMPTS;
     }
 
-    /// Discards the current comparison, because a snapshot has replaced the state.
+    /// Discards the current comparison, because its result can no longer be used.
     pub(super) fn forget(&mut self) {
         self.current = None;
         (self.need.is_disputed, self.need.is_unconfirmed) = (false, false);
@@ -129,19 +126,16 @@ impl Comparisons {
         &mut self,
         state: &ReplicatedState<M>,
     ) -> (Option<DigestReport>, ComparisonNeed) {
-        self.has_digest = self.has_digest || self.own.is_some() && state.digest().is_some();
-        let need = ComparisonNeed {
-            is_possible: self.has_digest,
-            is_due: self.attempts_left > 0,
-            ..self.need
-        };
-        (self.unsent.take(), need)
+        let need = &mut self.need;
+        need.is_possible = need.is_possible || self.own.is_some() && state.digest().is_some();
+        need.is_due = self.attempts_left > 0;
+        (self.unsent.take(), *need)
     }
 
     fn record(&mut self, index: u64, verdict: &Verdict) {
         self.need.is_disputed = verdict.is_disputed;
         self.need.is_unconfirmed = !verdict.is_confirmed;
-        if verdict.is_confirmed && verdict.refutation.is_none() {
+        if verdict.is_confirmed && verdict.divergence.is_none() {
             self.last_match = Some(index);
             if self.attempts_left < ATTEMPTS {
                 // The state has not changed since the digest was taken.
@@ -265,7 +259,7 @@ impl<M: RawStateMachine> Applier<M> {
         digest: Option<u64>,
         duration: Duration,
     ) -> Result<(), StopReason> {
-        let Comparisons { own, need, current, unsent, refutation, .. } = &mut self.comparisons;
+        let Comparisons { own, need, current, unsent, divergence, .. } = &mut self.comparisons;
         need.rest = DURATION_FACTOR * duration;
         need.not_before = need.not_before.max(self.workers.host.after(need.rest));
         let current = current.as_mut().filter(|current| current.position.index == report.index);
@@ -273,7 +267,7 @@ impl<M: RawStateMachine> Applier<M> {
             return Ok(());
         };
         let report = *current.ours.insert(DigestReport { digest, ..report });
-        if refutation.is_none() {
+        if divergence.is_none() {
             current.reports.insert(*id, report);
             *unsent = Some(report);
         }
@@ -287,48 +281,48 @@ impl<M: RawStateMachine> Applier<M> {
         };
         let ours = *ours;
         let verdict = current.verdict(self.state.membership());
-        if self.comparisons.refutation.is_some() {
+        if self.comparisons.divergence.is_some() {
             let has_peer = current.reports.values().any(|theirs| theirs.digest == ours.digest);
             if has_peer && verdict.mismatch.is_none() {
-                self.set_refutation(None);
+                self.set_divergence(None);
             }
             return Ok(());
         }
         self.comparisons.record(ours.index, &verdict);
         let is_outvoted = verdict.mismatch.is_some_and(|mismatch| mismatch.is_outvoted);
-        if self.comparisons.stop_on_divergence && (is_outvoted || verdict.refutation.is_some()) {
+        if self.comparisons.stop_on_divergence && (is_outvoted || verdict.divergence.is_some()) {
             return Err(FatalCause::Diverged { index: ours.index }.into());
         }
-        if verdict.refutation.is_some() {
-            self.set_refutation(verdict.refutation);
+        if verdict.divergence.is_some() {
+            self.set_divergence(verdict.divergence);
         }
         Ok(())
     }
 
-    /// Withholds the state or, with `None`, serves it again.
-    fn set_refutation(&mut self, refutation: Option<Refutation>) {
+    /// Pauses the replica or, with `None`, lets it serve again.
+    fn set_divergence(&mut self, divergence: Option<Divergence>) {
         let file = &self.comparisons.file;
-        if let Err(error) = refutation.map_or_else(|| file.remove(), |found| file.write(found)) {
+        if let Err(error) = divergence.map_or_else(|| file.remove(), |found| file.write(found)) {
             self.workers.warn(format!("cannot record whether the state has diverged: {error}"));
         }
-        self.comparisons.refutation = refutation;
-        if refutation.is_some() {
+        self.comparisons.divergence = divergence;
+        if divergence.is_some() {
             // The others need this replica's report, which it cannot propose as a paused leader.
             self.report_progress(0, Duration::ZERO);
             self.comparisons.forget();
         } else {
             tracing::info!(id = %self.workers.status.get().id, "the state agrees again");
         }
-        self.workers.report(Report::Refuted(refutation));
-        self.publish_refutation();
+        self.workers.report(Report::Diverged(divergence));
+        self.publish_divergence();
     }
 
-    /// Shows why the state is withheld, and fails the requests that would wait for it.
-    pub(super) fn publish_refutation(&mut self) {
+    /// Shows why the replica is paused, and fails the requests that would wait for it.
+    pub(super) fn publish_divergence(&mut self) {
         self.publish_digests();
-        let error = self.comparisons.refutation.map(ApplyError::diverged);
+        let error = self.comparisons.divergence.map(ApplyError::diverged);
         self.workers.status.set_apply_error(error.clone());
-        if let (Some(error), Some(cause)) = (error, self.withheld()) {
+        if let (Some(error), Some(cause)) = (error, self.divergence_error()) {
             self.workers.warn(error.to_string());
             self.watches.drain(..).for_each(|watch| watch.reject(cause.clone()));
             let reads = self.early_reads.drain(..).filter_map(|read| read.ticket);

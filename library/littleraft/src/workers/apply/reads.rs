@@ -22,7 +22,8 @@ pub(crate) struct StateRead<M> {
     pub(crate) index: u64,
     /// The local request, unless the read answers a leader query.
     pub(crate) ticket: Option<Ticket>,
-    /// Whether this is a stale read, which has no timeout, but should not wait indefinitely.
+    /// Whether this is a stale read. It has a timeout only while it waits for a readable state, so
+    /// it is rejected if applying is paused.
     pub(crate) is_stale: bool,
     /// Receives the state machine and its applied index. Returns a watch to repeat the read.
     pub(crate) run: Box<dyn FnOnce(&M, u64) -> Option<Watch<M>> + Send>,
@@ -35,13 +36,24 @@ impl<M> StateRead<M> {
     }
 }
 
-/// Returns the stored commit index, or the position of the join if that is later.
-pub(super) fn readable_from(storage: &Storage) -> LogId {
-    let log = &storage.restored;
-    // The first entry replaces the factory's state.
-    let committed = log.hard_state.commit_index.max(1);
-    let joined_at = log.hard_state.lost_up_to.filter(|position| position.index >= committed);
-    joined_at.unwrap_or(LogId::new(committed, u64::MAX))
+/// The point from which the state is as new as before the restart, or as the cluster's at the join.
+pub(super) struct ReadableFrom {
+    index: u64,
+    /// The term of that entry, if it may be uncommitted.
+    term: Option<u64>,
+}
+
+impl ReadableFrom {
+    /// Uses the stored commit index, or the position of the join if that is later.
+    pub(super) fn new(storage: &Storage) -> Self {
+        let stored = &storage.restored.hard_state;
+        // The first entry replaces the factory's state.
+        let committed = stored.commit_index.max(1);
+        match stored.lost_up_to.filter(|joined_at| joined_at.index >= committed) {
+            Some(LogId { index, term }) => Self { index, term: Some(term) },
+            None => Self { index: committed, term: None },
+        }
+    }
 }
 
 impl<M: RawStateMachine> Applier<M> {
@@ -79,10 +91,12 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     fn is_readable(&self) -> bool {
-        // A later leader may have dropped the entry, and then has fewer entries but all that count.
+        let ReadableFrom { index, term } = self.readable_from;
+        // A later leader may have dropped an uncommitted entry, so the log may never reach its
+        // index. An entry of a later term follows all entries that were committed before it.
         M::Kind::IS_WITNESS
-            || self.state.visible_index() >= self.readable_from.index
-            || self.state.position().term > self.readable_from.term
+            || self.state.visible_index() >= index
+            || term.is_some_and(|term| self.state.position().term > term)
     }
 
     fn postpone(&mut self, read: StateRead<M>) {

@@ -1,4 +1,4 @@
-//! Keeps a refuted replica paused after a restart.
+//! Keeps a diverged replica paused after a restart.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,14 @@ use minicbor::{Decode, Encode};
 
 use super::is_present;
 use crate::error::{StartError, StorageError};
-use crate::state_machine::replicated::digests::{DigestReport, Refutation};
+use crate::state_machine::replicated::digests::{DigestReport, Divergence};
 
 /// The name of the file in the data directory.
-pub(super) const REFUTED: &str = "refuted";
+const FILE_NAME: &str = "refuted";
 const FILE_BYTES_MAX: usize = 1 << 10;
 
 /// The location of the file that records why a replica's state must not be used.
-pub(crate) struct RefutationFile {
+pub(crate) struct PauseMarker {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     directory_id: u64,
@@ -29,25 +29,30 @@ struct Contents {
     #[n(0)]
     directory_id: u64,
     #[n(1)]
-    refutation: Refutation,
+    divergence: Divergence,
 }
 
-impl RefutationFile {
+impl PauseMarker {
     pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, directory_id: u64) -> Self {
-        Self { disk, path: data_dir.join(REFUTED), directory_id }
+        Self { disk, path: data_dir.join(FILE_NAME), directory_id }
     }
 
-    /// Returns the stored refutation, or removes an obsolete one. That of a corrupt file has no
+    /// Returns whether `data_dir` has the file, which may be obsolete.
+    pub(super) fn exists(disk: &dyn Disk, data_dir: &Path) -> Result<bool, StartError> {
+        is_present(disk, &data_dir.join(FILE_NAME))
+    }
+
+    /// Returns the stored divergence, or removes an obsolete one. That of a corrupt file has no
     /// details.
-    pub(crate) fn read(&self) -> Result<Option<Refutation>, StartError> {
+    pub(crate) fn read(&self) -> Result<Option<Divergence>, StartError> {
         if !is_present(&*self.disk, &self.path)? {
             return Ok(None);
         }
         let bytes = self.disk.read_file(&self.path, FILE_BYTES_MAX).map_err(StorageError::from)?;
         Ok(match Contents::from_bytes(bytes.into()) {
-            Ok(stored) if stored.directory_id == self.directory_id => Some(stored.refutation),
+            Ok(stored) if stored.directory_id == self.directory_id => Some(stored.divergence),
             Ok(_) => self.remove().map(|()| None).map_err(StorageError::from)?,
-            Err(_) => Some(Refutation {
+            Err(_) => Some(Divergence {
                 ours: DigestReport::default(),
                 agreed_at: 0,
                 peer: ReplicaId(0),
@@ -57,8 +62,8 @@ impl RefutationFile {
         })
     }
 
-    pub(crate) fn write(&self, refutation: Refutation) -> io::Result<()> {
-        let contents = Contents { directory_id: self.directory_id, refutation };
+    pub(crate) fn write(&self, divergence: Divergence) -> io::Result<()> {
+        let contents = Contents { directory_id: self.directory_id, divergence };
         self.disk.replace_file(&self.path, &contents.to_bytes())
     }
 
