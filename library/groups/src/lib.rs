@@ -17,7 +17,8 @@
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // The other two processes differ only in their ids and addresses.
-//! let options = Options::new(1, "10.0.0.1:7001", "data");
+//! let mut options = Options::new(1, "10.0.0.1:7001", "data");
+//! options.tls = Some(littleraft::config::Tls::from_secret_file("cluster-secret"));
 //! let groups = Groups::start(options, |_, builder| builder.start(Counter::default))?;
 //! let hosts = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 //! for group in 0..64 {
@@ -35,7 +36,7 @@
 //!
 //! # Features
 //!
-//! - `tls`: mutual TLS between hosts, with the application's rustls crypto provider.
+//! - `tls`: secrets and certificates, with the application's rustls crypto provider.
 //! - `tls-ring`: `tls` with `ring` as the provider, unless the application has installed another.
 //!
 //! # Reading the source

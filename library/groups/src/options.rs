@@ -21,9 +21,13 @@ pub struct Options {
     pub dir: PathBuf,
     /// The address to bind to, such as `0.0.0.0:7001`. Defaults to [`address`](Self::address).
     pub listen: Option<String>,
-    /// Enables mutual TLS. Either all hosts must use TLS, or none. Requires the `tls-ring` or `tls`
-    /// feature.
+    /// The secret or the certificates with which the hosts authenticate each other. Without it, the
+    /// host listens and connects only on loopback. Requires the `tls-ring` or `tls` feature.
     pub tls: Option<Tls>,
+    /// Whether connections without TLS are allowed on any network, as with
+    /// [`Builder::allow_unauthenticated`](littleraft::Builder::allow_unauthenticated). Defaults to
+    /// `false`.
+    pub allow_unauthenticated: bool,
     /// The number of threads that run Raft, and the number that run state machines. Defaults to
     /// half the number of cores. The latter grows while state machines block.
     pub threads: usize,
@@ -46,6 +50,7 @@ impl Options {
             dir: dir.into(),
             listen: None,
             tls: None,
+            allow_unauthenticated: false,
             threads: thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)),
             pending_bytes: 128 << 20,
             concurrent_snapshots: 4,

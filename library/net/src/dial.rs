@@ -12,7 +12,7 @@ use crate::hello::{EndpointId, Greeting, HandshakeReply};
 use crate::link::{Connection, Link};
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::{Options, Reason};
+use crate::{Options, Reason, Tls};
 
 /// Returns a connection that is ready for frames, and the endpoint that it leads to. It uses
 /// the `established` socket if there is one.
@@ -22,10 +22,23 @@ pub(crate) fn dial(
     established: Option<TcpStream>,
 ) -> Result<(Connection, EndpointId), Failure> {
     let stream = match established {
-        Some(socket) => Stream::new(socket).map(Arc::new),
-        None => connect(link, &shared.options),
+        Some(socket) => Arc::new(Stream::new(socket).map_err(Failure::Io)?),
+        None => connect(link, shared)?,
     };
-    let stream = stream.map_err(Failure::Io)?;
+    match greet(link, shared, stream, shared.security.tls.as_ref()) {
+        Err(Failure::Rejected(Reason::PeerLacksTls)) if shared.security.allows_unauthenticated => {
+            greet(link, shared, connect(link, shared)?, None)
+        }
+        result => result,
+    }
+}
+
+fn greet(
+    link: &Link,
+    shared: &Shared,
+    stream: Arc<Stream>,
+    tls: Option<&Tls>,
+) -> Result<(Connection, EndpointId), Failure> {
     link.register_dial(&stream);
     stream.set_deadline(Instant::now() + shared.options.handshake_timeout);
     let greeting = Greeting {
@@ -33,7 +46,7 @@ pub(crate) fn dial(
         class: link.class,
         address_hash: crc32c::crc32c(link.address.as_bytes()),
     };
-    let (session, reply) = if let Some(tls) = &shared.tls {
+    let (session, reply) = if let Some(tls) = tls {
         let mut session = tls.connect(&link.address, &stream, &greeting.encode())?;
         let reply = read_reply(&mut session.reader(&stream))?;
         (Some(session), reply)
@@ -49,14 +62,16 @@ pub(crate) fn dial(
 
 /// Tries each address that the link's address resolves to, and returns the first connection or the
 /// last error.
-fn connect(link: &Link, options: &Options) -> io::Result<Arc<Stream>> {
-    let targets = resolve(link, options)
+fn connect(link: &Link, shared: &Shared) -> Result<Arc<Stream>, Failure> {
+    let targets = resolve(link, &shared.options)
         .map_err(|error| io::Error::other(format!("cannot resolve {}: {error}", link.address)))?;
-    let mut result = Err(ErrorKind::AddrNotAvailable.into());
+    let mut result = Err(Failure::Io(ErrorKind::AddrNotAvailable.into()));
     for target in targets {
         result = result.or_else(|_| {
-            connect_to(target, link, options.connect_timeout).map_err(|error| {
-                io::Error::new(error.kind(), format!("cannot connect to {target}: {error}"))
+            shared.security.check(target)?;
+            connect_to(target, link, shared.options.connect_timeout).map_err(|error| {
+                let text = format!("cannot connect to {target}: {error}");
+                Failure::Io(io::Error::new(error.kind(), text))
             })
         });
     }

@@ -1,6 +1,10 @@
+use std::net::SocketAddr;
 use std::{fmt, io};
 
 use littleraft_core::DecodeError;
+
+pub(crate) const MIXED_TLS_HINT: &str = "enable TLS on all replicas or on none, and set \
+    `allow_unauthenticated` while only some have it";
 
 /// An error returned when an endpoint cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +87,18 @@ pub enum Reason {
     /// The TLS handshake failed for the given reason.
     #[error("TLS handshake failed: {0}")]
     Tls(String),
+    /// The remote side has closed the connection instead of answering the TLS handshake.
+    #[error("TLS handshake failed: connection closed by peer; {MIXED_TLS_HINT}")]
+    PeerLacksTls,
+    /// This address is not on loopback, and the endpoint has no TLS.
+    #[error(
+        "without a secret, anyone on the network of {0} could read and change all data; run \
+         `openssl rand -hex 32 > cluster-secret`, copy that file to all hosts, enable the feature \
+         `tls-ring`, and add `.tls(littleraft::config::Tls::from_secret_file(\"cluster-secret\"))` \
+         to the builder, or set `Options::tls` for groups; to opt out, or while other members \
+         still run without a secret, set `allow_unauthenticated`"
+    )]
+    Unprotected(SocketAddr),
     /// The remote side does not use this protocol.
     #[error("received data is not a Little Raft handshake")]
     Foreign,

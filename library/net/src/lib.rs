@@ -17,12 +17,12 @@
 //!   for that peer are dropped and the peer is reported as unreachable, because losing one append
 //!   from the middle of a pipeline is more expensive than losing all of them.
 //! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs. While 64
-//!   handshakes are in progress, new connections are closed, so the port should be private.
+//!   handshakes are in progress, new connections are closed.
 //! - **Keepalives** check each connection end to end (`keepalive.rs`).
 //! - **Names** are resolved again while a connection is open (`names.rs`).
 //! - **The handshake** checks the wire version. Both sides report a rejection and its reason.
-//! - **TLS** requires the `tls` feature. Both sides of a connection present a certificate before
-//!   the handshake.
+//! - **TLS** requires the `tls` feature. Both sides of a connection prove a secret or present a
+//!   certificate before the handshake. Without it, an endpoint stays on loopback (`security.rs`).
 //! - **External input** never causes a panic or an unbounded allocation.
 //!
 //! To read the source, start with the API in `endpoint.rs`. Messages are sent by `peers.rs`,
@@ -54,6 +54,8 @@ mod options;
 mod peers;
 mod platform;
 mod reader;
+mod secret_file;
+mod security;
 mod shared;
 mod stream;
 #[cfg(feature = "tls")]
@@ -68,5 +70,7 @@ pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::WIRE_VERSION;
 pub use options::Options;
+pub use secret_file::read_secret_file;
+pub use security::Security;
 pub use shared::Handler;
 pub use tls::Tls;

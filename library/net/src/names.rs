@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::Options;
 use crate::link::Link;
+use crate::shared::Shared;
 
 /// The range of the interval between two lookups. It starts at the minimum, because a stale record
 /// is most likely just after a peer has restarted.
@@ -37,14 +37,14 @@ impl NameCheck {
         &mut self,
         link: &Link,
         current: SocketAddr,
-        options: &Options,
+        shared: &Shared,
     ) -> Option<TcpStream> {
         if self.lookup.is_none() && self.started_at.elapsed() >= self.interval {
             self.started_at = Instant::now();
             self.interval = INTERVAL_MAX.min(2 * self.interval);
             if link.address.parse::<SocketAddr>().is_err() {
                 // If no thread can be spawned, the lookup is retried after the next interval.
-                self.lookup = start_lookup(link, current, options.clone()).ok();
+                self.lookup = start_lookup(link, current, shared).ok();
             }
         }
         let finished = self.lookup.take_if(|lookup| lookup.is_finished())?;
@@ -55,8 +55,9 @@ impl NameCheck {
 fn start_lookup(
     link: &Link,
     current: SocketAddr,
-    options: Options,
+    shared: &Shared,
 ) -> io::Result<JoinHandle<Option<TcpStream>>> {
+    let (options, security) = (shared.options.clone(), shared.security.clone());
     let name = link.address.clone();
     let is_joining = link.is_joining.swap(false, Ordering::Relaxed);
     let thread = thread::Builder::new().name("little-raft-resolve".into());
@@ -67,7 +68,7 @@ fn start_lookup(
         if targets.contains(&current) && !is_joining {
             return None;
         }
-        targets.retain(|target| *target != current);
+        targets.retain(|target| *target != current && security.check(*target).is_ok());
         targets.sort_by_key(|target| (*target < current, *target));
         let connect = |target| TcpStream::connect_timeout(target, options.connect_timeout).ok();
         targets.iter().find_map(connect)

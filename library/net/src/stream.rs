@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::fd::{AsFd, BorrowedFd};
 use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use socket2::{Domain, Socket, Type};
 
 use crate::platform::{SEND_FLAGS, SHUTDOWN_CHECK_INTERVAL};
@@ -87,6 +88,18 @@ impl Stream {
         match (&self.socket).read(buffer) {
             Err(error) if is_retryable(&error) => Ok(None),
             read => read.map(Some),
+        }
+    }
+
+    /// Waits for the next byte without consuming it. Returns `None` at the end of the stream.
+    pub(crate) fn peek_byte(&self) -> io::Result<Option<u8>> {
+        let mut byte = [0];
+        loop {
+            self.wait(PollFlags::IN)?;
+            match recv(&self.socket, &mut byte, RecvFlags::PEEK).map_err(io::Error::from) {
+                Err(error) if is_retryable(&error) => {}
+                peeked => return peeked.map(|(count, _)| (count > 0).then_some(byte[0])),
+            }
         }
     }
 

@@ -137,7 +137,7 @@ fn serve(
                 continue;
             }
             flags |= PollFlags::OUT;
-        } else if let Some(socket) = name_check.poll(link, peer, &shared.options) {
+        } else if let Some(socket) = name_check.poll(link, peer, shared) {
             return Ok(socket);
         }
         link.waker.wait([(stream.as_fd(), flags)], timeout)?;

@@ -128,3 +128,12 @@ fn two_names_of_one_peer_keep_their_connections() {
     await_lookups("first:1");
     assert_eq!(sender.recorder.with(|record| record.unreachable.clone()), []);
 }
+
+/// A connection to the wildcard address would stay on this host, although it is not loopback.
+#[test]
+fn name_beyond_loopback_is_not_dialed_without_tls() {
+    let options = Options { resolve: |_| Ok(vec![([0, 0, 0, 0], 1).into()]), ..Options::default() };
+    let endpoint = start(listen_with(options));
+    endpoint.send("elsewhere:1", read(1, 2, 1));
+    endpoint.wait_unreachable("without a secret, anyone on the network of 0.0.0.0:1", 1);
+}

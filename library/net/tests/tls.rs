@@ -1,4 +1,4 @@
-//! Tests for TLS between replicas, using generated certificates.
+//! Tests for TLS between replicas, with generated certificates and with secrets.
 
 mod common;
 
@@ -6,7 +6,7 @@ use std::fs;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft_net::Tls;
+use littleraft_net::{Listener, Security, Tls};
 use littleraft_test_support::{Authority, Issued, until};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -19,9 +19,13 @@ fn tls(own: &Issued, authority: &Authority) -> Option<Tls> {
     Some(Tls::from_files(&own.certificate, &own.key, authority))
 }
 
+fn listen_tls(tls: Option<Tls>) -> Listener {
+    listen().secured_by(Security { tls, allows_unauthenticated: false })
+}
+
 fn pair(first: Option<Tls>, second: Option<Tls>) -> (Endpoint, Endpoint) {
-    let one = listen().secured_by(first);
-    let two = listen().secured_by(second);
+    let one = listen_tls(first);
+    let two = listen_tls(second);
     let one = start(one);
     let two = start(two);
     (one, two)
@@ -128,7 +132,7 @@ fn rotated_certificates_apply_to_new_connections() {
     let before = Authority::new(&dir.path().join("before"));
     let after = Authority::new(&dir.path().join("after"));
     let own = before.issue("own");
-    let one = listen().secured_by(tls(&own, &before));
+    let one = listen_tls(tls(&own, &before));
     let one = start(one);
     let (old, new) = pair(tls(&before.issue("old"), &before), tls(&after.issue("new"), &after));
     old.send(&one.address, read(2, 1, 1));
@@ -149,7 +153,7 @@ fn rotated_certificates_apply_to_new_connections() {
 fn unreadable_file_is_reported_at_startup() {
     let tls = Tls::from_files("own.pem", "own.key", "missing.pem");
     let handler = Arc::new(Recorder::default());
-    let error = listen().secured_by(Some(tls)).start(handler).unwrap_err();
+    let error = listen_tls(Some(tls)).start(handler).unwrap_err();
     assert!(error.to_string().contains("missing.pem"), "{error}");
 }
 
@@ -159,4 +163,57 @@ fn relative_paths_are_resolved_at_once() {
     let error = Tls::from_files("missing.pem", "missing.pem", "missing.pem").check().unwrap_err();
     let path = std::path::absolute("missing.pem").unwrap();
     assert!(error.to_string().contains(path.to_str().unwrap()), "{error}");
+}
+
+const OURS: &str = "4f1c09d2a6b87e35f0c1d94b7a2e6c58";
+const THEIRS: &str = "b7a2e6c584f1c09d2a6b87e35f0c1d94";
+
+fn start_with(secrets: &[&str], allows_unauthenticated: bool) -> Endpoint {
+    let tls = (!secrets.is_empty()).then(|| Tls::from_secrets(secrets));
+    start(listen().secured_by(Security { tls, allows_unauthenticated }))
+}
+
+#[test]
+fn peer_without_the_secret_is_reported_on_both_sides() {
+    for (secrets, allows_unauthenticated, our_error, their_error) in [
+        (&[][..], false, "enable TLS on all replicas or on none", "not a Little Raft handshake"),
+        (&[THEIRS], false, "different secrets", "different secrets"),
+        (&[THEIRS], true, "different secrets", "different secrets"),
+    ] {
+        let (ours, theirs) =
+            (start_with(&[OURS], false), start_with(secrets, allows_unauthenticated));
+        theirs.send(&ours.address, read(2, 1, 1));
+        ours.send(&theirs.address, read(1, 2, 1));
+        ours.recorder.wait_rejection(our_error);
+        theirs.recorder.wait_rejection(their_error);
+        theirs.wait_unreachable("", 1);
+        ours.wait_unreachable("", 1);
+        let arrived = |endpoint: &Endpoint| endpoint.recorder.with(|record| record.messages.len());
+        assert_eq!((arrived(&ours), arrived(&theirs)), (0, 0));
+    }
+}
+
+#[test]
+fn acceptor_needs_only_the_first_secret_of_the_dialer() {
+    let (both, one) = (start_with(&[THEIRS, OURS], false), start_with(&[OURS], false));
+    one.send(&both.address, read(1, 2, 1));
+    both.recorder.wait_messages(1);
+    both.send(&one.address, read(2, 1, 1));
+    both.recorder.wait_rejection("different secrets");
+}
+
+#[test]
+fn opt_out_connects_to_peers_with_and_without_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path());
+    for tls in [tls(&authority.issue("own"), &authority), Some(Tls::from_secrets([OURS]))] {
+        for peer in [None, tls.clone()] {
+            let security = Security { tls: tls.clone(), allows_unauthenticated: true };
+            let (one, two) = (start(listen().secured_by(security)), start(listen_tls(peer)));
+            one.send(&two.address, read(1, 2, 1));
+            two.send(&one.address, read(2, 1, 1));
+            one.recorder.wait_messages(1);
+            two.recorder.wait_messages(1);
+        }
+    }
 }

@@ -387,9 +387,11 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     let builder = monitoring.recorder.attach(Replica::builder(config.id));
     let builder = monitoring.metrics.attach(builder);
     let mut builder = joining::configure(config, replica_config(config), builder);
-    if let Some(tls) = &config.peer_tls {
-        builder = builder.tls(tls.clone());
-    }
+    builder = match &config.peer_tls {
+        Some(tls) => builder.tls(tls.clone()),
+        // As in etcd, a peer URL with `http://` is open.
+        None => builder.allow_unauthenticated(),
+    };
     let timing = Timing { heartbeat: config.heartbeat, election: config.election_timeout };
     for address in &config.peer_addresses {
         builder = builder.listen(dual_stack(*address));

@@ -10,6 +10,7 @@ mod authority;
 mod faulty_disk;
 mod files;
 pub mod fixtures;
+mod relay;
 mod seeds;
 mod skipped;
 mod wait;
@@ -21,6 +22,7 @@ pub use authority::{Authority, Issued, Side};
 #[cfg(feature = "disk")]
 pub use faulty_disk::FaultyDisk;
 pub use files::copy_dir;
+pub use relay::Relay;
 pub use seeds::seeds;
 pub use skipped::skipped;
 #[cfg(feature = "tokio")]

@@ -1,4 +1,7 @@
 //! One replica of a counter, with default settings. `../../compare` describes the protocol.
+//!
+//! It uses TLS if `SECRET_FILE` or `PEM_FILE` is set. The latter has a self-signed certificate and
+//! its key.
 
 use std::error::Error;
 use std::fs::File;
@@ -10,6 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use littleraft::Replica;
+use littleraft::config::Tls;
 use littleraft::raw::Bytes;
 use littleraft::status::State;
 use littleraft_benches::Counter;
@@ -22,10 +26,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let [_, id, dir, addresses @ ..] = &arguments[..] else {
         return Err("usage: counter ID DIRECTORY ADDRESS...".into());
     };
-    let replica = Replica::builder(id.parse::<u64>()?)
-        .members((1u64..).zip(addresses.to_vec()))
-        .data_dir(dir)
-        .start(Counter::default)?;
+    let builder = Replica::builder(id.parse::<u64>()?).members((1u64..).zip(addresses.to_vec()));
+    let builder = match (std::env::var("SECRET_FILE"), std::env::var("PEM_FILE")) {
+        (Ok(file), _) => builder.tls(Tls::from_secret_file(file)),
+        (_, Ok(file)) => builder.tls(Tls::from_files(&file, &file, &file)),
+        // The other libraries have no TLS either.
+        _ => builder.allow_unauthenticated(),
+    };
+    let replica = builder.data_dir(dir).start(Counter::default)?;
     for line in io::stdin().lines() {
         let line = line?;
         let is_random = line.starts_with("random ");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft::transport::MessageClass;
 use littleraft_core::Message;
-use littleraft_net::{Handler, Reason, Rejection, Side, Tcp};
+use littleraft_net::{Handler, Reason, Rejection, Security, Side, Tcp};
 
 use super::outbox::FRAME_BYTES;
 use super::{Endpoint, Network, peers};
@@ -18,7 +18,11 @@ pub(crate) fn listen(options: &Options, endpoint: Arc<Endpoint>) -> io::Result<B
     let limits = littleraft_net::Options { max_frame_bytes, ..Default::default() };
     let address = options.listen.as_ref().unwrap_or(&options.address);
     let listener = Tcp::bind(address, limits).map_err(io::Error::other)?;
-    Ok(Box::new(listener.secured_by(options.tls.clone()).start(Arc::new(Incoming(endpoint)))?))
+    let security = Security {
+        tls: options.tls.clone(),
+        allows_unauthenticated: options.allow_unauthenticated,
+    };
+    Ok(Box::new(listener.secured_by(security).start(Arc::new(Incoming(endpoint)))?))
 }
 
 impl Network for Tcp {

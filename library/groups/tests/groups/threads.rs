@@ -88,6 +88,27 @@ fn hosts_replicate_over_tls_and_reject_another_authority() {
 }
 
 #[test]
+fn hosts_share_a_secret_which_they_need_beyond_loopback() {
+    let hosts = Hosts::new(2);
+    let mut open = hosts.options(1);
+    open.listen = Some("0.0.0.0:0".into());
+    let error = Groups::start(open, |_, builder| builder.start(Journal::default)).unwrap_err();
+    assert!(error.to_string().contains("`Options::tls`"), "{error}");
+
+    let [first, second] = [1, 2].map(|id| {
+        let mut options = hosts.options(id);
+        options.tls = Some(Tls::from_secrets(["4f1c09d2a6b87e35f0c1d94b7a2e6c58"]));
+        options.allow_unauthenticated = id == 1;
+        hosts.start::<Journal>(options, 1)
+    });
+    write(&first, 0, "secret");
+    assert!(contains(&second, 0, "secret"));
+    for groups in [first, second] {
+        groups.stop().wait().unwrap();
+    }
+}
+
+#[test]
 fn corrupt_log_is_repaired_in_its_group_only() {
     let hosts = Hosts::new(3);
     let [first, second, third] = [1, 2, 3].map(|id| hosts.start::<Journal>(hosts.options(id), 2));

@@ -30,8 +30,9 @@ pub use littleraft_net::Tls;
 #[non_exhaustive]
 pub struct Config {
     /// A token that keeps replicas of different deployments apart. Use the same value on all
-    /// replicas. A cluster admits no replica with a different token, unless that replica uses
-    /// [`join`](crate::Builder::join), and either its token is empty or it has just been added.
+    /// replicas. It is not a secret. A cluster admits no replica with a different token, unless it
+    /// lists that replica's id and address, the replica uses [`join`](crate::Builder::join), and
+    /// either its token is empty or it has just been added.
     ///
     /// A member that is alone, in its membership and its settings, records a new token or address.
     /// Any other refuses to start if its data directory has both another token and another address.

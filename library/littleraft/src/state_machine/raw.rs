@@ -144,6 +144,26 @@ pub trait RawStateMachine: Sized + Send + 'static {
         let _ = (query, context);
         Bytes::new()
     }
+
+    /// Returns which replicas may add themselves to the cluster with
+    /// [`join`](crate::Builder::join). The leader's state decides.
+    fn admission(&self) -> Admission {
+        Admission::WithToken
+    }
+}
+
+/// The replicas that may add themselves to a cluster. This guards against mistakes, whereas
+/// [TLS](crate::guide::operations#protect-the-cluster) keeps attackers out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Admission {
+    /// Those that have the cluster's [token](crate::config::Config::token).
+    #[default]
+    WithToken,
+    /// Those that have the cluster's token, or none.
+    TokenOptional,
+    /// None, so a replica must be [added](crate::Replica::change_members) before it joins.
+    ListedOnly,
 }
 
 /// The value of `RawStateMachine::HASHING`.

@@ -24,7 +24,7 @@ use super::raw::{Kind, RawStateMachine, Sealed};
 /// # use littleraft::transport::MemoryCluster;
 /// # use littleraft::disk::MemoryDisk;
 /// # let hub = MemoryCluster::new();
-/// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
+/// let members = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002"), (3, "127.0.0.1:7003")];
 /// let mut config = littleraft::config::Config::default();
 /// # config = patient();
 /// config.witnesses = vec![3.into()];

@@ -109,11 +109,11 @@ fn joiner_learns_the_id_that_is_listed_at_its_address() {
 }
 
 #[test]
-fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
+fn join_requires_the_token_unless_the_member_was_added() {
     let hosts = Hosts::new();
     let first = hosts.start(with_token(hosts.initial(1, 1), "production"));
     let staging = |builder| with_token(builder, "staging");
-    hosts.try_start(hosts.joining(2, 1)).unwrap();
+    hosts.try_start(with_token(hosts.joining(2, 1), "production")).unwrap();
     add_learner(&hosts, &first, 3);
     let elsewhere = hosts.builder_on(5, 3).join([hosts.address(1)]);
     assert_eq!(rejection(&hosts, staging(elsewhere)), JoinErrorKind::OtherToken);

@@ -58,6 +58,7 @@ mod rejoin;
 mod repair;
 mod restore;
 mod retention;
+mod secrets;
 mod serialization;
 mod sessions;
 mod settings;

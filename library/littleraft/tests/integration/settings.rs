@@ -103,7 +103,7 @@ fn replica_listens_on_each_address() {
 fn ipv6_address_needs_an_ipv6_listener() {
     let hosts = Hosts::tcp();
     let members = [(1, "[::1]:1"), (2, "[::1]:2")];
-    let builder = hosts.builder(1).members(members).address(members[0].1).listen("0.0.0.0:0");
+    let builder = hosts.builder(1).members(members).address(members[0].1).listen("127.0.0.1:0");
     let error = builder.start(Journal::default).unwrap_err();
     assert!(error.to_string().contains("IPv6"), "{error}");
 }

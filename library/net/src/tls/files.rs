@@ -4,15 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-const NO_PROVIDER: &str = "no rustls crypto provider is installed; enable the `tls-ring` feature \
-    of littleraft, or call `CryptoProvider::install_default` first";
+use super::provider::provider;
 
 #[derive(Clone)]
 pub(super) struct Files {
@@ -60,12 +58,4 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 
 fn in_file(path: &Path, error: &pem::Error) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
-}
-
-fn provider() -> io::Result<Arc<CryptoProvider>> {
-    let provider = CryptoProvider::get_default().cloned();
-    #[cfg(feature = "tls-ring")]
-    #[allow(deprecated, reason = "the application has selected `ring`")]
-    let provider = provider.or_else(|| Some(rustls::crypto::ring::default_provider().into()));
-    provider.ok_or_else(|| io::Error::other(NO_PROVIDER))
 }

@@ -1,5 +1,6 @@
 //! A member for `rolling-upgrade`: `list-service ID DIRECTORY PORT...`. It is a host with as many
-//! groups as the variable `GROUP_COUNT` specifies, or a single replica if that is not set.
+//! groups as the variable `GROUP_COUNT` specifies, or a single replica if that is not set. With the
+//! feature `secrets`, it reads the variables `SECRETS` and `ALLOW_UNAUTHENTICATED`.
 //!
 //! Each line of its input has a group and a request. It responds with a line of JSON, which is
 //! `{"error": ...}` if the request has failed.
@@ -42,11 +43,24 @@ fn main() -> Result<()> {
     let members: Vec<(u64, String)> = (1..).zip(addresses).collect();
     let snapshots = Snapshots::default();
     let Ok(count) = env::var("GROUP_COUNT") else {
-        let replica = start(0, Replica::builder(id).members(members).data_dir(dir), &snapshots)?;
+        let builder = Replica::builder(id).members(members).data_dir(dir);
+        #[cfg(feature = "secrets")]
+        let builder = match security() {
+            (Some(tls), true) => builder.tls(tls).allow_unauthenticated(),
+            (Some(tls), false) => builder.tls(tls),
+            (None, _) => builder,
+        };
+        let replica = start(0, builder, &snapshots)?;
         serve(|_| Ok(replica.clone()), &snapshots)?;
         return Ok(replica.stop().wait()?);
     };
     let options = Options::new(id, &members[id as usize - 1].1, dir);
+    #[cfg(feature = "secrets")]
+    let options = {
+        let mut options = options;
+        (options.tls, options.allow_unauthenticated) = security();
+        options
+    };
     let received = snapshots.clone();
     let groups = Groups::start(options, move |group, builder| start(group, builder, &received))?;
     let existing = groups.list()?;
@@ -59,6 +73,12 @@ fn main() -> Result<()> {
     }
     serve(|group| Ok(groups.get(group)?), &snapshots)?;
     Ok(groups.stop().wait()?)
+}
+
+#[cfg(feature = "secrets")]
+fn security() -> (Option<littleraft::config::Tls>, bool) {
+    let tls = env::var("SECRETS").map(|all| littleraft::config::Tls::from_secrets(all.split(',')));
+    (tls.ok(), env::var_os("ALLOW_UNAUTHENTICATED").is_some())
 }
 
 fn start(

@@ -9,7 +9,7 @@ use super::*;
 use crate::Replica;
 use crate::internal::WITNESS;
 use crate::raft_loop::peers::admission::plan_change;
-use crate::raw::RawStateMachine;
+use crate::raw::{Admission, RawStateMachine};
 use crate::tests::fixture::{self, Journal, Node, Tasks, TestDisk};
 
 #[test]
@@ -41,7 +41,9 @@ fn leader_plans_a_change_or_rejects_the_request() {
         (5, "5", right, false, false, Err(NotListed)),
         (5, "5", wrong, true, false, Err(Token)),
         (5, "5", right, true, false, add(false)),
-        (5, "5", None, true, true, add(true)),
+        (5, "5", right, true, true, add(true)),
+        (5, "5", None, true, false, Err(Token)),
+        (2, "5", None, true, false, Err(Token)),
     ] {
         let (id, address, token_hash, may_add, witness, ref expected) = row;
         let request = JoinRequest {
@@ -51,7 +53,15 @@ fn leader_plans_a_change_or_rejects_the_request() {
             may_add,
             initial_members: Vec::new(),
         };
-        assert_eq!(plan_change(&listed, new(id), &request), *expected, "{row:?}");
+        let plan = |admission| plan_change(&listed, new(id), &request, admission);
+        assert_eq!(plan(Admission::WithToken), *expected, "{row:?}");
+        let is_unlisted = (id, address) == (5, "5");
+        assert_eq!(plan(Admission::ListedOnly) == Err(NotListed), is_unlisted, "{row:?}");
+        if token_hash.is_none() {
+            assert_ne!(plan(Admission::TokenOptional), Err(Token), "{row:?}");
+        } else {
+            assert_eq!(plan(Admission::TokenOptional), *expected, "{row:?}");
+        }
     }
 }
 

@@ -1,0 +1,38 @@
+//! Files with secrets or tokens.
+
+use std::path::Path;
+use std::{fs, io};
+
+/// Reads a file with one secret per line, which errors call a `noun`. Empty lines and lines that
+/// start with `#` are skipped.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, has no secret, or has one with a space or a
+/// character outside printable ASCII. The message includes the path.
+pub fn read_secret_file(path: &Path, noun: &str) -> io::Result<Vec<String>> {
+    let shown = path.display();
+    let text = fs::read_to_string(path)
+        .map_err(|error| io::Error::new(error.kind(), format!("cannot read {shown}: {error}")))?;
+    let mut secrets = Vec::new();
+    for (number, line) in (1..).zip(text.lines().map(trim)) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        if !line.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(io::Error::other(format!(
+                "line {number} of {shown} is not a {noun}; use printable ASCII without spaces, and \
+                 put a comment on its own line, after `#`"
+            )));
+        }
+        secrets.push(line.to_owned());
+    }
+    if secrets.is_empty() {
+        return Err(io::Error::other(format!("{shown} contains no {noun}")));
+    }
+    Ok(secrets)
+}
+
+/// Removes what an editor may add: white space, and a byte order mark.
+pub(crate) fn trim(line: &str) -> &str {
+    line.trim_start_matches('\u{feff}').trim()
+}
