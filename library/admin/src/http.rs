@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::io;
 use std::iter::successors;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
@@ -11,11 +13,13 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use littleraft::config::Tls;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::Error as TlsError;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
+const PLAIN_TEXT_HINT: &str = "to send the token and backups unencrypted instead, use \
+    --allow-plain-text for the tool, or `Admin::allow_plain_text` for the dashboard";
 
 /// The reason why a request to an admin endpoint failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -41,6 +45,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 pub(crate) struct Http {
     pub tls: Option<Tls>,
     pub token: Option<String>,
+    /// Whether a token or a backup may leave this host unencrypted.
+    pub allows_plain_text: bool,
 }
 
 impl Http {
@@ -53,6 +59,7 @@ impl Http {
         body: Option<String>,
     ) -> Result<Body, RequestError> {
         let (address, prefix) = endpoint.split_at(endpoint.find('/').unwrap_or(endpoint.len()));
+        let is_confidential = self.token.is_some() || path == "/backup";
         let path = format!("{}{path}", prefix.trim_end_matches('/'));
         let mut request = Request::get(path).header(HOST, address);
         if let Some(token) = &self.token {
@@ -65,8 +72,7 @@ impl Http {
         let request = request.body(body.map_or_else(Body::empty, Body::from));
         let request = request.map_err(|error| RequestError::Failed(error.to_string()))?;
 
-        let stream = self.connect(address).await;
-        let stream = stream.map_err(|error| RequestError::Unavailable(error.to_string()))?;
+        let stream = self.connect(address, is_confidential).await?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
         // The response or its body reports a failure of the connection.
@@ -85,18 +91,61 @@ impl Http {
         })
     }
 
-    async fn connect(&self, address: &str) -> io::Result<Box<dyn Io>> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let Some(tls) = &self.tls else {
-            return Ok(Box::new(stream));
-        };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let connector = TlsConnector::from(std::sync::Arc::new(tls.client_config()?));
-        let connecting = connector.connect(name.map_err(io::Error::other)?, stream);
-        Ok(Box::new(connecting.await?))
+    async fn connect(
+        &self,
+        address: &str,
+        is_confidential: bool,
+    ) -> Result<Box<dyn Io>, RequestError> {
+        let targets: Vec<_> = lookup_host(address).await.map_err(unavailable)?.collect();
+        let stream = TcpStream::connect(&targets[..]).await.map_err(unavailable)?;
+        stream.set_nodelay(true).map_err(unavailable)?;
+        let is_loopback = |target: &SocketAddr| target.ip().to_canonical().is_loopback();
+        if let Some(tls) = &self.tls {
+            encrypt(stream, address, tls).await.map_err(unavailable)
+        } else if !is_confidential || self.allows_plain_text || targets.iter().all(is_loopback) {
+            Ok(Box::new(stream))
+        } else {
+            self.encrypt_with_token(stream, address).await
+        }
     }
+
+    /// Uses the token as a shared secret, so that only an endpoint that has it can decrypt it.
+    async fn encrypt_with_token(
+        &self,
+        stream: TcpStream,
+        address: &str,
+    ) -> Result<Box<dyn Io>, RequestError> {
+        let explain = |reason| format!("{reason}; {PLAIN_TEXT_HINT}");
+        let Some(token) = &self.token else {
+            let reason = "a backup cannot be encrypted without a token or a certificate".into();
+            return Err(RequestError::Failed(explain(reason)));
+        };
+        let tls = Tls::from_secrets([token]);
+        tls.check().map_err(|error| {
+            RequestError::Failed(explain(format!("the token cannot serve as a key ({error})")))
+        })?;
+        encrypt(stream, address, &tls).await.map_err(|error| {
+            RequestError::Unavailable(explain(match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+                Some(TlsError::AlertReceived(_)) => format!(
+                    "the endpoint has rejected the token ({error}); check the token, or use a \
+                     certificate if the endpoint has `tls`"
+                ),
+                _ => format!(
+                    "the endpoint does not support encryption ({error}), which requires version \
+                     0.4, the feature `tls-ring`, and `serve` instead of `attach`"
+                ),
+            }))
+        })
+    }
+}
+
+async fn encrypt(stream: TcpStream, address: &str, tls: &Tls) -> io::Result<Box<dyn Io>> {
+    let connector = TlsConnector::from(Arc::new(tls.client_config()?));
+    Ok(Box::new(connector.connect(tls.server_name(address)?, stream).await?))
+}
+
+fn unavailable(error: io::Error) -> RequestError {
+    RequestError::Unavailable(error.to_string())
 }
 
 /// Reads a small body.

@@ -35,6 +35,10 @@ pub(super) struct Target {
     /// File with the replicas' admin token. If it has several, the first one is used
     #[arg(long, global = true, env = "LITTLE_RAFT_ADMIN_TOKEN_FILE")]
     admin_token_file: Option<PathBuf>,
+    /// Send the token and backups unencrypted to other hosts, for endpoints that cannot encrypt
+    #[arg(long, global = true, env = "LITTLE_RAFT_ALLOW_PLAIN_TEXT")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    allow_plain_text: bool,
     #[command(flatten)]
     tls: TlsArgs,
 }
@@ -84,7 +88,7 @@ impl Target {
         let tls = self.tls.tls();
         let addresses = self.endpoints.iter().map(|url| strip_scheme(url, tls.is_some()));
         let addresses: Vec<&str> = addresses.collect::<io::Result<_>>()?;
-        let http = Http { tls, token };
+        let http = Http { tls, token, allows_plain_text: self.allow_plain_text };
         let probes = addresses.iter().map(|address| Endpoint::probe(&http, address, group));
         let mut endpoints = Vec::new();
         let mut errors = Vec::new();

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::api::ApiError;
-use self::server::{Server, prioritize};
+use self::server::{Encryption, Server, prioritize};
 use self::target::Target;
 use crate::announce::announce_port;
 use crate::expiry::register_certificate_metric;
@@ -61,6 +61,7 @@ pub struct Admin {
     tokens: Option<Vec<String>>,
     tls: Option<Tls>,
     allows_unauthenticated: bool,
+    allows_plain_text: bool,
     registry: Registry,
 }
 
@@ -74,6 +75,11 @@ pub enum ServeError {
     /// [`Admin::tls`] was combined with [`Admin::attach`].
     #[error("a router cannot apply `tls`; use `serve`, or enable TLS in your own server")]
     TlsInRouter,
+    /// [`Admin::tls`] was given a secret instead of certificates.
+    #[error(
+        "the admin endpoint's `tls` needs certificates; omit it, because `tokens` also encrypt"
+    )]
+    SecretAsTls,
     /// The registry already has the metrics of a replica.
     #[error("cannot register the replica's metrics: {0}")]
     Metrics(#[from] prometheus::Error),
@@ -100,8 +106,12 @@ impl Admin {
 
     /// Requires one of these bearer tokens. All replicas must accept the first one, with which this
     /// replica reads their dashboards. Empty tokens are skipped, and the endpoint refuses to start
-    /// if none remains. Without [`tls`](Self::tls), tokens and backups are sent unencrypted, even
-    /// if the peer connections use TLS.
+    /// if none remains.
+    ///
+    /// The command-line tool and the dashboard also use a token as a
+    /// [secret](Tls::from_secrets), to encrypt their connections to other hosts. That requires the
+    /// endpoint's [own port](Self::serve), the feature `tls-ring` or another crypto provider, and
+    /// 32 random characters. Other clients can use plain HTTP.
     pub fn tokens(mut self, tokens: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let tokens = tokens.into_iter().map(Into::into).filter(|token: &String| !token.is_empty());
         self.tokens.get_or_insert_default().extend(tokens);
@@ -133,6 +143,13 @@ impl Admin {
     /// cluster and download its data, so use this only behind your own authentication.
     pub fn allow_unauthenticated(mut self) -> Self {
         self.allows_unauthenticated = true;
+        self
+    }
+
+    /// Lets the dashboard send its token to other hosts unencrypted. It otherwise cannot read the
+    /// members whose endpoints [cannot encrypt](Self::tokens).
+    pub fn allow_plain_text(mut self) -> Self {
+        self.allows_plain_text = true;
         self
     }
 
@@ -191,7 +208,8 @@ impl Admin {
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let builder = Replica::builder(1);
-    /// let (builder, admin) = littleraft_admin::Admin::new().tokens(["secret"]).attach(builder)?;
+    /// let tokens = littleraft_admin::read_tokens("admin-token")?;
+    /// let (builder, admin) = littleraft_admin::Admin::new().tokens(tokens).attach(builder)?;
     /// let replica = builder.start(Counter::default)?;
     /// let routes: axum::Router = axum::Router::new().nest("/admin", admin);
     /// # Ok(())
@@ -226,6 +244,9 @@ impl Admin {
     fn prepare_own_port(&self) -> Result<(), ServeError> {
         self.check_credentials()?;
         if let Some(tls) = &self.tls {
+            if tls.has_secret() {
+                return Err(ServeError::SecretAsTls);
+            }
             tls.check()?;
             register_certificate_metric("admin", tls, &self.registry)?;
         }
@@ -234,7 +255,15 @@ impl Admin {
 
     fn into_server(self, routes: Routes) -> Server {
         let needs_certificate = self.tokens.is_none() && !self.allows_unauthenticated;
-        Server::new(routes, self.tls, needs_certificate)
+        let encryption = match self.tls {
+            Some(tls) => Encryption::Required { tls, needs_certificate },
+            None => {
+                let tokens = self.tokens.into_iter().flatten();
+                let secrets = tokens.filter(|token| Tls::from_secrets([token]).check().is_ok());
+                Encryption::Optional(Tls::from_secrets(secrets))
+            }
+        };
+        Server::new(routes, encryption)
     }
 
     /// Adds the limits and the authentication of the command-line tool's API.
@@ -256,7 +285,11 @@ impl Admin {
         });
         let target = Extension(Target::single(builder.weak_replica()));
         let tokens = self.tokens.as_deref().unwrap_or_default();
-        let http = Http { tls: self.tls.clone(), token: tokens.first().cloned() };
+        let http = Http {
+            tls: self.tls.clone(),
+            token: tokens.first().cloned(),
+            allows_plain_text: self.allows_plain_text,
+        };
         let (builder, dashboard) = dashboard::attach(builder, http);
         let dashboard = auth::protect_dashboard(prioritize(dashboard), tokens);
         let api = api::routes::<M>().merge(backup::routes::<M>()).route_layer(target.clone());

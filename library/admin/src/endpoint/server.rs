@@ -35,11 +35,17 @@ const LINGER: Duration = Duration::from_millis(200);
 const HANDSHAKE: u8 = 22;
 
 pub(super) struct Server {
-    tls: Option<Tls>,
-    needs_certificate: bool,
+    encryption: Encryption,
     all_routes: Router,
     /// The routes for a connection that lacks TLS or a certificate.
     public_routes: Router,
+}
+
+pub(super) enum Encryption {
+    /// Only the public routes work without TLS.
+    Required { tls: Tls, needs_certificate: bool },
+    /// A client may encrypt with one of the tokens, if any is suitable.
+    Optional(Tls),
 }
 
 struct Connection {
@@ -73,11 +79,10 @@ pub(super) fn prioritize(routes: Router) -> Router {
 }
 
 impl Server {
-    pub fn new(routes: Routes, tls: Option<Tls>, needs_certificate: bool) -> Self {
+    pub fn new(routes: Routes, encryption: Encryption) -> Self {
         let reason = "this request needs TLS and a client certificate; check --peer-cert-file";
         Self {
-            tls,
-            needs_certificate,
+            encryption,
             all_routes: routes.public.clone().merge(routes.protected),
             public_routes: routes.public.fallback((StatusCode::UNAUTHORIZED, reason)),
         }
@@ -154,22 +159,22 @@ impl Server {
 
     /// Returns the decrypted stream, and the routes that it may use.
     async fn handshake(&self, stream: TcpStream) -> io::Result<(Box<dyn Io>, Router)> {
-        let Some(tls) = &self.tls else {
-            return Ok((Box::new(stream), self.all_routes.clone()));
+        let (tls, plain_routes, needs_certificate) = match &self.encryption {
+            Encryption::Required { tls, needs_certificate } => {
+                (tls, &self.public_routes, *needs_certificate)
+            }
+            Encryption::Optional(tls) => (tls, &self.all_routes, false),
         };
         let mut first = [0];
         stream.peek(&mut first).await?;
         if first != [HANDSHAKE] {
-            return Ok((Box::new(stream), self.public_routes.clone()));
+            return Ok((Box::new(stream), plain_routes.clone()));
         }
         let acceptor = TlsAcceptor::from(Arc::new(tls.server_config()?));
         let stream = acceptor.accept(stream).await?;
         let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
-        let routes = if is_anonymous && self.needs_certificate {
-            &self.public_routes
-        } else {
-            &self.all_routes
-        };
+        let routes =
+            if is_anonymous && needs_certificate { &self.public_routes } else { &self.all_routes };
         Ok((Box::new(stream), routes.clone()))
     }
 }

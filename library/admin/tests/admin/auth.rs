@@ -228,9 +228,9 @@ fn comment_in_a_token_file_is_not_a_token() {
         std::fs::write(hosts.path("tokens"), text).unwrap();
         read_tokens(hosts.path("tokens")).map_err(|error| error.to_string())
     };
-    assert_eq!(read("# current\nfirst\n #former\n").unwrap(), ["first"]);
+    assert_eq!(read("\u{feff}# current\nfirst\n #former\n").unwrap(), ["first"]);
     assert_contains(&read("# none\n").unwrap_err(), "contains no token");
-    for text in ["\nfirst # current", "first\n// old token", "\n\u{feff}#first"] {
+    for text in ["\nfirst # current", "first\n// old token", "\n\u{a7}first"] {
         let error = read(text).unwrap_err();
         assert!(error.contains("line 2") && !error.contains("first"), "{error}");
     }

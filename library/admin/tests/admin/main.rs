@@ -4,6 +4,8 @@
 mod auth;
 mod backup;
 mod commands;
+#[cfg(target_os = "linux")]
+mod encryption;
 mod fixture;
 mod groups;
 mod killed;
