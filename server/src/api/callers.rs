@@ -34,8 +34,8 @@ fn access_level(path: &str) -> AccessLevel {
         ("etcdserverpb.Auth", "Authenticate" | "AuthStatus") | ("grpc.health.v1.Health", _) => {
             AccessLevel::All
         }
-        // Permissions are checked when each watch is created rather than when the stream is opened,
-        // because a stream may stay open for days.
+        // Permissions are checked for each watch rather than when the stream is opened, because a
+        // stream may stay open for days.
         ("etcdserverpb.Watch", _) => AccessLevel::All,
         ("etcdserverpb.KV", "Compact") => AccessLevel::Root,
         ("etcdserverpb.KV" | "etcdserverpb.Lease", _)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::stream::BoxStream;
 use littleraft_api::election::election_server::Election;
 use littleraft_api::election::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
@@ -16,6 +17,7 @@ use tonic::{Request, Response, Status};
 
 use super::callers::caller;
 use super::kv::connection;
+use super::revocation::while_permitted;
 use super::wait_queue::{QueueTicket, created_at, oldest, op};
 use super::{Api, requires_leader};
 use crate::command::Caller;
@@ -79,7 +81,7 @@ impl Election for Elections {
         Ok(permit.attach_to(LeaderResponse { header: Some(self.0.header(revision)), kv: Some(kv) }))
     }
 
-    type ObserveStream = ReceiverStream<Result<LeaderResponse, Status>>;
+    type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
 
     async fn observe(
         &self,
@@ -89,7 +91,8 @@ impl Election for Elections {
         let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
-        self.0.hub.check_permission(&caller, &queue(&name)).map_err(rejected)?;
+        let keys = queue(&name);
+        self.0.hub.check_permission(&caller, &keys).map_err(rejected)?;
         let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {
@@ -101,7 +104,10 @@ impl Election for Elections {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        let leaders = ReceiverStream::new(receiver);
+        Ok(Response::new(while_permitted(leaders, &self.0.reader, caller, move |granted| {
+            granted.read(&keys.key, &keys.range_end)
+        })))
     }
 
     async fn resign(

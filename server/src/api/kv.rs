@@ -11,6 +11,7 @@ use littleraft_api::etcdserverpb::{
 use tonic::{Request, Response, Status};
 
 use super::callers::caller;
+use super::revocation::while_permitted;
 use super::{Api, range_stream};
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
@@ -81,11 +82,14 @@ impl Kv for Api {
         // large as the maximum message size.
         let chunk_bytes = store::CHUNK_BYTES + self.max_message_bytes;
         let permit = connection.response_budget.take(chunk_bytes as u64).await?.for_stream();
+        let (key, range_end) = (request.key.clone(), request.range_end.clone());
         let range = self.reader.range_stream(&caller, request);
         let range = range.map_err(rejected)?;
         let header = self.header(range.revision());
         let chunks = range_stream::chunks(range, header, Arc::clone(&self.work), connection.origin);
-        Ok(permit.attach_to(chunks))
+        Ok(permit.attach_to(while_permitted(chunks, &self.reader, caller, move |granted| {
+            granted.read(&key, &range_end)
+        })))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {

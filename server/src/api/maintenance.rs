@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::stream::BoxStream;
 use littleraft::membership::{ReplicaId, Role};
 use littleraft::status::State;
 use littleraft_api::ETCD_VERSION;
@@ -13,11 +14,12 @@ use littleraft_api::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
     DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest,
     HashResponse, MoveLeaderRequest, MoveLeaderResponse, ResponseHeader, SnapshotRequest,
-    StatusRequest, StatusResponse,
+    SnapshotResponse, StatusRequest, StatusResponse,
 };
 use tonic::{Request, Response, Status};
 
 use super::callers::caller;
+use super::revocation::while_permitted;
 use super::{Api, backup};
 use crate::metrics::is_learner;
 use crate::status;
@@ -137,19 +139,21 @@ impl Maintenance for Api {
         }))
     }
 
-    type SnapshotStream = backup::Chunks;
+    type SnapshotStream = BoxStream<'static, Result<SnapshotResponse, Status>>;
 
     /// Streams a backup of this member's applied state. Only local state is used, so a backup can
     /// be taken even when the cluster is unavailable.
     async fn snapshot(
         &self,
-        _request: Request<SnapshotRequest>,
+        request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let permit = Arc::clone(&self.backups).acquire_owned().await;
         let permit = permit.expect("semaphore should never be closed");
         let view = self.reader.view().map_err(backup::unreadable)?;
         let header = self.header(view.revision());
         let chunks = backup::chunks(view, header, permit, backup::CHUNK_TIMEOUT);
+        let chunks =
+            while_permitted(chunks, &self.reader, caller(&request), |granted| granted.root());
         Ok(Response::new(chunks))
     }
 

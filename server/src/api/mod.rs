@@ -22,6 +22,7 @@ mod random;
 mod range_stream;
 mod reconfiguration;
 mod request_metrics;
+mod revocation;
 mod services;
 mod termination;
 mod timing;

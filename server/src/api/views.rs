@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::Api;
-use crate::command::Auth;
 use crate::status::too_many_requests;
+use crate::store::AuthVersion;
 
 /// The maximum number of concurrent streams. Each stream begins by sending megabytes of history.
 const STREAMS_MAX: usize = 64;
@@ -50,20 +50,6 @@ impl views_server::Views for ViewsService {
         let version = AuthVersion::of(&self.api.reader.auth());
         let views = while_authorized(views, &self.api, version);
         Ok(Response::new(Box::pin(views)))
-    }
-}
-
-/// A version of the auth state, used to detect changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AuthVersion {
-    enabled: bool,
-    revision: u64,
-}
-
-impl AuthVersion {
-    /// Returns the current version.
-    pub fn of(auth: &Auth) -> Self {
-        Self { enabled: auth.enabled, revision: auth.revision }
     }
 }
 

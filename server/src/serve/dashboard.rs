@@ -20,9 +20,10 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::api::Api;
-use crate::api::views::{AuthVersion, while_authorized};
+use crate::api::views::while_authorized;
 use crate::config::Config;
 use crate::port::connections;
+use crate::store::AuthVersion;
 
 /// The other members, whose state is read through the Views service on their client ports.
 #[derive(Clone)]

@@ -55,7 +55,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft::Context;
 use littleraft::raw::{
-    Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
+    Admission, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
@@ -79,7 +79,7 @@ use health::Health;
 pub use lease_commands::TTL_MAX;
 pub use lease_deadlines::{LeaseQuery, LeaseQueryResponse, LeaseTime};
 use maintenance::{Maintenance, Signal};
-pub use permissions::{AuthRejection, ROOT};
+pub use permissions::{AuthRejection, AuthVersion, Permissions, ROOT};
 pub use range::RangeResult;
 pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
@@ -129,6 +129,8 @@ struct Shared {
     long_scans: LongScans,
     /// The latest committed revision.
     latest_revision: watch::Sender<i64>,
+    /// The latest committed version of the users and roles.
+    auth_version: watch::Sender<AuthVersion>,
     /// The earliest lease deadline.
     first_lease_deadline: watch::Sender<Option<u64>>,
     signal: Signal,
@@ -148,6 +150,11 @@ impl Shared {
 
     fn health(&self) -> &Health {
         self.disk.health()
+    }
+
+    /// Call this with the write lock, so that no reader sees later events before the change.
+    fn notify_auth(&self, state: &State) {
+        send_if_changed(&self.auth_version, AuthVersion::of(&state.auth));
     }
 
     /// Notifies subscribers of a commit.
@@ -226,6 +233,7 @@ impl Store {
         maintain: impl FnOnce(&Arc<Shared>) -> Maintenance,
     ) -> Result<Self, StoreError> {
         let state = State::load(&disk)?;
+        let auth_version = watch::Sender::new(AuthVersion::of(&state.auth));
         let latest_revision = watch::Sender::new(state.committed.revision);
         let first_lease_deadline = watch::Sender::new(state.leases.deadlines.first());
         let state = RwLock::new(state);
@@ -235,6 +243,7 @@ impl Store {
             maintenance_exited: watch::Sender::default(),
             long_scans: LongScans::default(),
             latest_revision,
+            auth_version,
             first_lease_deadline,
             signal: Signal::default(),
         });
@@ -327,6 +336,16 @@ impl RawStateMachine for Store {
     fn digest(&self) -> Option<u64> {
         Some(self.shared().read().digest.into())
     }
+
+    /// A member receives all data, so only `member add`, which needs the root role, may add one
+    /// while authentication is enabled.
+    fn admission(&self) -> Admission {
+        if self.shared().read().auth.enabled {
+            Admission::ListedOnly
+        } else {
+            Admission::TokenOptional
+        }
+    }
 }
 
 impl DurableStateMachine for Store {
@@ -346,6 +365,7 @@ impl DurableStateMachine for Store {
         let recent_bytes = state.recent_bytes;
         let revision = state.revision;
         let first_lease_deadline = state.leases.deadlines.first();
+        self.shared().notify_auth(&state);
         drop(state);
         self.shared().notify_commit(revision, first_lease_deadline);
         self.maintenance.notify_commit(recent_bytes, has_compacted);

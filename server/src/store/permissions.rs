@@ -7,6 +7,7 @@ use littleraft_api::authpb::Permission;
 use littleraft_api::authpb::permission::Type;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
+use tokio::sync::watch;
 
 use super::Reader;
 use super::error::Rejection;
@@ -75,6 +76,20 @@ pub enum AuthRejection {
     OldRevision,
 }
 
+/// A version of the auth state, used to detect changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuthVersion {
+    enabled: bool,
+    revision: u64,
+}
+
+impl AuthVersion {
+    /// Returns the current version.
+    pub fn of(auth: &Auth) -> Self {
+        Self { enabled: auth.enabled, revision: auth.revision }
+    }
+}
+
 /// A caller's effective permissions.
 pub enum Permissions<'a> {
     /// Unrestricted access.
@@ -115,6 +130,20 @@ impl Auth {
         }
         let roles = user.roles.iter().filter_map(|role| self.role(role));
         Ok(Permissions::Some(roles.flat_map(|role| &role.permissions).collect()))
+    }
+
+    /// Returns the current permissions of the caller of an open stream, which changes to other
+    /// users do not invalidate.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the user has since been deleted, or its password has changed.
+    pub fn stream_permissions(&self, caller: &Caller) -> Result<Permissions<'_>, Rejection> {
+        let mut caller = caller.clone();
+        if self.user(&caller.user).is_some_and(|user| user.since <= caller.auth_revision) {
+            caller.auth_revision = self.revision;
+        }
+        self.effective_permissions(&caller)
     }
 }
 
@@ -279,6 +308,12 @@ pub fn check_permission(state: &State, caller: &Caller, command: &Kind) -> Resul
 }
 
 impl Reader {
+    /// Subscribes to the changes of the users and roles. A change is signaled before any later
+    /// write can be read.
+    pub fn auth_changes(&self) -> watch::Receiver<AuthVersion> {
+        self.shared.auth_version.subscribe()
+    }
+
     /// Checks the permissions for a command against the local state. The permissions are checked
     /// again when the command is applied.
     ///
@@ -323,8 +358,7 @@ impl Reader {
         leases.try_for_each(|id| effective_permissions.check_lease(Type::Read, &state, *id))
     }
 
-    /// Checks the permission to renew leases. Changes to other users do not invalidate the caller's
-    /// keep-alive stream.
+    /// Checks the permission to renew leases.
     ///
     /// # Errors
     ///
@@ -332,13 +366,7 @@ impl Reader {
     /// password has changed.
     pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Rejection> {
         let state = self.shared.read();
-        let auth = &state.auth;
-        let mut caller = caller.clone();
-        let user = auth.user(&caller.user);
-        if user.is_some_and(|user| user.since <= caller.auth_revision) {
-            caller.auth_revision = auth.revision;
-        }
-        let effective_permissions = auth.effective_permissions(&caller)?;
+        let effective_permissions = state.auth.stream_permissions(caller)?;
         let mut leases = leases.iter();
         leases.try_for_each(|id| effective_permissions.check_lease(Type::Write, &state, *id))
     }

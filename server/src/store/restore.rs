@@ -105,6 +105,7 @@ impl Store {
         let mut current = self.shared().write();
         publish_records()?;
         let previous = mem::replace(&mut *current, state);
+        self.shared().notify_auth(&current);
         drop(current);
         // Dropping the old state is slow, so do it outside the lock.
         drop(previous);

@@ -16,7 +16,7 @@ use tonic::Status;
 use super::mailbox::{DueWatch, Mailbox};
 use super::source::{Source, WatchMemoryPermit};
 use crate::command::Caller;
-use crate::store::{Edge, EventFilter, Events, Reader, Rejection, one_key, span};
+use crate::store::{AuthVersion, Edge, EventFilter, Events, Reader, Rejection, one_key, span};
 
 /// The registry of all watches.
 pub struct Hub {
@@ -109,6 +109,11 @@ impl Hub {
             mailbox.put(*watch, first);
         }
         self.dispatched.send_replace(up_to);
+    }
+
+    /// Subscribes to the changes after which a stream must check its permissions again.
+    pub fn auth_changes(&self) -> watch::Receiver<AuthVersion> {
+        self.reader.auth_changes()
     }
 
     /// Checks the permission to watch a range.

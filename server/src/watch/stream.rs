@@ -13,13 +13,15 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::mvccpb::Event;
 use prost::Message;
+use tokio::sync::watch;
 use tokio::time::{Instant, Interval, interval_at};
 use tonic::{Status, Streaming};
 
 use super::hub::Hub;
 use super::mailbox::{DueWatch, Mailbox};
 use super::source::WatchMemoryPermit;
-use crate::store::EventFilter;
+use crate::status::rejected;
+use crate::store::{AuthRejection, AuthVersion, EventFilter};
 
 /// The watch ID in responses that do not belong to a watch.
 const NO_WATCH: i64 = -1;
@@ -28,7 +30,7 @@ const FRAGMENT_BYTES: usize = 1 << 20;
 
 /// Builds the response header for a revision.
 pub type MakeHeader = Box<dyn Fn(i64) -> ResponseHeader + Send + Sync>;
-/// Checks the client's permission to create a watch.
+/// Checks the client's current permission for a watch.
 pub type Permit = Box<dyn Fn(&EventFilter) -> Result<(), Status> + Send + Sync>;
 /// Resolves to an error when the stream must terminate.
 pub type Termination = Pin<Box<dyn Future<Output = Status> + Send>>;
@@ -48,6 +50,7 @@ pub struct Stream {
     header: MakeHeader,
     termination: Termination,
     permit: Permit,
+    auth_changes: watch::Receiver<AuthVersion>,
     requests: Streaming<WatchRequest>,
     /// Whether the client has closed its side of the stream. The stream's watches stay active,
     /// because most HTTP clients send only one request.
@@ -98,6 +101,7 @@ impl Stream {
         let jitter = hub.progress_interval / 1000 * (mailbox.stream % 100) as u32;
         let interval = hub.progress_interval + jitter;
         let stream = Self {
+            auth_changes: hub.auth_changes(),
             mailbox,
             hub,
             watches: BTreeMap::new(),
@@ -139,6 +143,10 @@ impl Stream {
                     request.map(|request| self.handle(request))
                 }
                 due = self.mailbox.take() => self.read(due).await,
+                Ok(()) = self.auth_changes.changed() => {
+                    self.cancel_forbidden();
+                    Ok(())
+                }
                 _ = self.progress.tick() => {
                     self.report_idle();
                     Ok(())
@@ -238,6 +246,22 @@ impl Stream {
         }
     }
 
+    /// Cancels the watches for which the client has lost the permission.
+    fn cancel_forbidden(&mut self) {
+        self.auth_changes.mark_unchanged();
+        let forbidden =
+            self.watches.iter().filter(|(_, watch)| (self.permit)(&watch.filter).is_err());
+        for id in forbidden.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.remove_watch(id);
+            self.responses.push_back(WatchResponse {
+                watch_id: id,
+                canceled: true,
+                cancel_reason: reason(&rejected(AuthRejection::Denied.into())),
+                ..self.response(self.hub.revision())
+            });
+        }
+    }
+
     /// Removes a watch, and returns whether it existed.
     fn remove_watch(&mut self, id: i64) -> bool {
         let watch = self.watches.remove(&id);
@@ -262,9 +286,13 @@ impl Stream {
             self.end_compacted(id);
             return Ok(());
         };
-        if events.is_empty() {
-            return Ok(());
+        // The events may follow a change that has revoked the permission for them.
+        if self.auth_changes.has_changed().unwrap_or(true) {
+            self.cancel_forbidden();
         }
+        let Some(watch) = self.watches.get_mut(&id).filter(|_| !events.is_empty()) else {
+            return Ok(());
+        };
         watch.is_idle = false;
         self.memory = memory;
         let parts = if watch.may_split { split(events) } else { vec![events] };

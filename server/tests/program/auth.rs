@@ -294,6 +294,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         let (first, mut early) = open(None).await;
         assert_eq!(rejection(&first), "", "authentication is not enabled yet");
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
+        assert_eq!(early.next().await.cancel_reason, DENIED);
         assert_eq!(rejection(&early.watch(watch("x", "", 0)).await), NO_USER);
         assert_eq!(rejection(&open(None).await.0), NO_USER);
         let wrong = open(Some(("token", "wrong.1"))).await.0;
@@ -307,7 +308,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
             let first = stream.watch(watch(key, end, 0)).await;
             assert_eq!(rejection(&first), expected, "{key}");
         }
-        // Revoking a permission does not affect existing watches.
+        // Revoking a permission cancels only the watches that need it.
         let forbid = AuthRoleRevokePermissionRequest {
             role: "reader".into(),
             key: "x".into(),
@@ -315,11 +316,15 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.role_revoke_permission(with_token(&root, forbid)).await;
         changed.expect("root should be allowed");
-        assert_eq!(rejection(&stream.watch(watch("x", "", 0)).await), DENIED);
-        kv.put(with_token(&root, put("x"))).await.expect("root should be allowed");
-        for _ in 0..2 {
-            assert_eq!(stream.next().await.events.len(), 1);
+        for id in [0, 2] {
+            let last = stream.next().await;
+            assert_eq!((last.watch_id, last.canceled, &last.cancel_reason[..]), (id, true, DENIED));
         }
+        assert_eq!(rejection(&stream.watch(watch("x", "", 0)).await), DENIED);
+        for key in ["x", "a"] {
+            kv.put(with_token(&root, put(key))).await.expect("root should be allowed");
+        }
+        assert_eq!(stream.next().await.watch_id, 1);
         // Changing the password invalidates the token.
         let changed = AuthUserChangePasswordRequest {
             name: "ann".into(),
@@ -328,6 +333,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
+        assert_eq!(stream.next().await.cancel_reason, DENIED);
         assert_eq!(rejection(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
         let changed = auth.auth_disable(with_token(&root, AuthDisableRequest {})).await;
         changed.expect("root should be allowed");

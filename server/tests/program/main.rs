@@ -52,6 +52,7 @@ mod releases;
 #[cfg(target_os = "linux")]
 mod reserve;
 mod restore_signals;
+mod revoked_access;
 mod serve;
 mod sole_member;
 mod stale_state;
