@@ -1,4 +1,5 @@
-//! A custom `Cluster` that sends messages as UDP datagrams, and drops 10% of them on purpose.
+//! A custom `Cluster` that sends messages as UDP datagrams, and drops 10% of them on purpose. It
+//! does not authenticate its peers, so it runs only on loopback.
 mod common;
 
 use std::net::UdpSocket;
@@ -17,6 +18,9 @@ struct Udp {
 
 impl Cluster for Udp {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        if !self.socket.local_addr()?.ip().is_loopback() {
+            return Err(io::Error::other("this transport is open to anyone, so use 127.0.0.1"));
+        }
         let timeout = Duration::from_millis(100);
         self.socket.set_read_timeout(Some(timeout))?;
         let socket = Arc::downgrade(&self.socket);

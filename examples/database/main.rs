@@ -1,7 +1,7 @@
 //! A replicated SQLite database with an HTTP API.
 //!
 //! Start three replicas, each in its own terminal. They store their data in `database-1` to
-//! `database-3`, and log which of them is the leader.
+//! `database-3`, and log which of them is the leader. The HTTP API has no authentication.
 //!
 //! ```sh
 //! cargo run --example database -- 1

@@ -2,7 +2,8 @@
 //! imported, and reads run concurrently. The binary includes the commands of `littleraft-admin`.
 //!
 //! Write a key before there is a cluster, and then start three replicas, each in its own terminal.
-//! They store their data in `kv-1` to `kv-3`, and log which of them is the leader.
+//! They store their data in `kv-1` to `kv-3`, and log which of them is the leader. The HTTP API has
+//! no authentication.
 //!
 //! ```sh
 //! cargo run --example kv -- put kv-1 color red
@@ -83,7 +84,7 @@ async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error
     let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
     let builder = Replica::builder(id).idle(address).import().data_dir(dir);
     let builder = builder.cluster(transport::Http::default());
-    // A token would not protect this port, because the transport has no authentication either.
+    // The transport restricts this port to loopback, and has no authentication either.
     let (builder, admin) = Admin::new().allow_unauthenticated().attach(builder)?;
     let replica = builder.start_durable(Store::open)?;
     let routes = axum::Router::new()

@@ -1,8 +1,10 @@
-//! A `Cluster` that uses the service's own HTTP port and tokio runtime.
+//! A `Cluster` that uses the service's own HTTP port and tokio runtime. It does not authenticate
+//! its peers, so it runs only on loopback.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -63,6 +65,9 @@ pub struct Http {
 
 impl littleraft::Cluster for Http {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        if !inbox.address().parse().is_ok_and(|own: SocketAddr| own.ip().is_loopback()) {
+            return Err(io::Error::other("this transport is open to anyone, so use 127.0.0.1"));
+        }
         self.started = Some((inbox, tokio::runtime::Handle::current()));
         Ok(())
     }

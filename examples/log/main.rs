@@ -1,7 +1,7 @@
 //! A log collector, which stores the records of many producers in one order.
 //!
 //! Start three replicas, each in its own terminal. They store their data in `log-1` to `log-3`,
-//! and log which of them is the leader.
+//! and log which of them is the leader. The HTTP API has no authentication.
 //!
 //! ```sh
 //! cargo run --example log -- 1

@@ -1,10 +1,11 @@
 //! A service registry with an HTTP API. Each process runs one replica.
 //!
-//! Create a token for the admin endpoint, and start three replicas, each in its own terminal. They
-//! store their data in `data-1` to `data-3`, and the leader prints `monitor: started`.
+//! Create a secret for the replicas and a token for the admin endpoint, and start three replicas,
+//! each in its own terminal. They store their data in `data-1` to `data-3`, and the leader prints
+//! `monitor: started`. The registry's own HTTP API has no authentication.
 //!
 //! ```sh
-//! openssl rand -hex 32 > admin-token
+//! (umask 077 && openssl rand -hex 32 > cluster-secret && openssl rand -hex 32 > admin-token)
 //! cargo run --example service -- 1
 //! cargo run --example service -- 2
 //! cargo run --example service -- 3
@@ -38,6 +39,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use littleraft::config::Tls;
 use littleraft::request::Leadership;
 use littleraft::{Context, Replica, StateMachine};
 use littleraft_admin::{Admin, read_tokens, shutdown_signal};
@@ -182,7 +184,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = setting("RAFT_ADDRESS", &local(7000));
     let builder = Replica::builder(id)
         .data_dir(setting("DATA_DIR", &format!("data-{id}")))
-        .listen(setting("RAFT_LISTEN", &address));
+        .listen(setting("RAFT_LISTEN", &address))
+        .tls(Tls::from_secret_file(setting("SECRET_FILE", "cluster-secret")));
     let builder = match args.next() {
         Some(addresses) => builder.join(addresses.split(',')).address(address),
         None => builder.members((1..).zip(members.split(','))),

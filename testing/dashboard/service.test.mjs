@@ -28,6 +28,7 @@ function start(id, cwd) {
 test('the dashboard merges all replicas, explains a failover and shows no user data', { timeout: 240_000 }, async t => {
   const dir = mkdtempSync(join(tmpdir(), 'little-raft-service-'));
   writeFileSync(join(dir, 'admin-token'), 'a-token\n');
+  writeFileSync(join(dir, 'cluster-secret'), '4f1c09d2a6b87e35f0c1d94b7a2e6c58\n');
   const replicas = new Map(['1', '2', '3'].map(id => [id, start(id, dir)]));
   // Unlike `finally`, this also runs after a timeout, when a child would keep Node running.
   t.after(async () => {

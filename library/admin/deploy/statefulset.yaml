@@ -1,10 +1,9 @@
 # Three replicas of the tutorial's service (library/littleraft/guide/service.md), for Kubernetes 1.31
-# or later. Set the image, and create the token before you apply this file:
+# or later. Set the image, and store the secret and the token before you apply this file:
 #
-#     kubectl create secret generic registry-admin --from-file=admin-token
+#     kubectl create secret generic registry --from-file=cluster-secret --from-file=admin-token
 #
-# Without TLS, the peer port has no authentication, and the admin token is not encrypted, so restrict
-# both ports with a NetworkPolicy.
+# The registry's own HTTP API, at port 8000, has no authentication.
 apiVersion: v1
 kind: Service
 metadata:
@@ -89,6 +88,7 @@ spec:
             - {name: ADMIN_LISTEN, value: "0.0.0.0:9000"}
             # The directory is below the mount point, so that its member file is on the volume too.
             - {name: DATA_DIR, value: /data/registry}
+            - {name: SECRET_FILE, value: /secrets/cluster-secret}
             - {name: TOKEN_FILE, value: /secrets/admin-token}
           ports:
             - {name: raft, containerPort: 7000}
@@ -120,7 +120,7 @@ spec:
             - {name: secrets, mountPath: /secrets, readOnly: true}
       volumes:
         - name: secrets
-          secret: {secretName: registry-admin}
+          secret: {secretName: registry}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -6,8 +6,8 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use littleraft_dashboard::Dashboard;
 //!
-//! let builder = Replica::builder(1).members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001")]);
-//! let dashboard = Dashboard::new().peers(["http://10.0.0.2:9001/dashboard"]);
+//! let builder = Replica::builder(1).members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")]);
+//! let dashboard = Dashboard::new().peers(["http://127.0.0.1:9002/dashboard"]);
 //! let (builder, routes) = dashboard.attach(builder);
 //! let replica = builder.start(Counter::default)?;
 //! let service: axum::Router = axum::Router::new().nest_service("/dashboard", routes);
