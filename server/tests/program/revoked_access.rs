@@ -122,8 +122,8 @@ fn join_needs_member_add_only_with_authentication() {
     let root = block_on(async { prepare(&server.channel().await).await.0 });
     let peer = free_url();
     let mut third = Server::joining_with("three", &peer, &contact, &flags);
-    until("the rejection", || third.logged().contains("little-raft member add three"));
-    third.kill();
+    assert!(!third.wait().success());
+    assert!(third.logged().contains("run `member add`"), "{}", third.logged());
     block_on(async {
         let mut cluster = ClusterClient::new(server.channel().await);
         let list = cluster.member_list(with_token(&root, MemberListRequest::default())).await;

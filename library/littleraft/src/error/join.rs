@@ -68,6 +68,10 @@ impl JoinError {
     /// Returns the message for a replica that has stopped retrying.
     pub(super) fn as_final(&self) -> String {
         match &*self.0 {
+            JoinCause::Rejected { by, reason: JoinRejection::NotListed } => format!(
+                "replica {by} rejected the join request: the cluster admits only members that it \
+                 lists; run `member add` for this replica, and start it again"
+            ),
             JoinCause::Rejected { by, reason } => {
                 format!("replica {by} rejected the join request: {reason}")
             }
