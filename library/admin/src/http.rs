@@ -125,16 +125,18 @@ impl Http {
             RequestError::Failed(explain(format!("the token cannot serve as a key ({error})")))
         })?;
         encrypt(stream, address, &tls).await.map_err(|error| {
-            RequestError::Unavailable(explain(match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-                Some(TlsError::AlertReceived(_)) => format!(
+            let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+            RequestError::Unavailable(match cause {
+                // Plain text would only reveal the token to a host that does not have it.
+                Some(TlsError::AlertReceived(_) | TlsError::InvalidCertificate(_)) => format!(
                     "the endpoint has rejected the token ({error}); check the token, or use a \
                      certificate if the endpoint has `tls`"
                 ),
-                _ => format!(
-                    "the endpoint does not support encryption ({error}), which requires version \
-                     0.4, the feature `tls-ring`, and `serve` instead of `attach`"
-                ),
-            }))
+                _ => explain(format!(
+                    "cannot encrypt the connection ({error}); the endpoint needs version 0.4, the \
+                     feature `tls-ring`, the same token, and `serve` instead of `attach`"
+                )),
+            })
         })
     }
 }

@@ -16,13 +16,17 @@ pub struct Security {
 }
 
 impl Security {
+    /// Returns whether the endpoint may use addresses beyond loopback.
+    pub fn allows_any_network(&self) -> bool {
+        self.tls.is_some() || self.allows_unauthenticated
+    }
+
     /// Checks that the endpoint may listen on `address`, or connect to it.
     ///
     /// # Errors
     /// Fails if the connections could leave this host without TLS, unless that is allowed.
     pub fn check(&self, address: SocketAddr) -> Result<(), Reason> {
-        let is_loopback = address.ip().to_canonical().is_loopback();
-        if is_loopback || self.tls.is_some() || self.allows_unauthenticated {
+        if self.allows_any_network() || address.ip().to_canonical().is_loopback() {
             Ok(())
         } else {
             Err(Reason::Unprotected(address))

@@ -6,7 +6,7 @@ use tonic::Status;
 
 use crate::command::Caller;
 use crate::status::rejected;
-use crate::store::{AuthRejection, AuthVersion, Permissions, Reader, Rejection};
+use crate::store::{AuthVersion, Permissions, Reader, Rejection};
 
 /// Passes on the items of `stream` while `check` accepts the caller's permissions, and then fails.
 pub fn while_permitted<T: Send + 'static>(
@@ -17,9 +17,8 @@ pub fn while_permitted<T: Send + 'static>(
 ) -> BoxStream<'static, Result<T, Status>> {
     let changes = reader.auth_changes();
     let reader = reader.clone();
-    let is_permitted =
-        Box::new(move || reader.auth().stream_permissions(&caller).and_then(&check).is_ok());
-    let guarded = Guarded { stream: stream.boxed(), changes, is_permitted };
+    let permit = Box::new(move || reader.auth().stream_permissions(&caller).and_then(&check));
+    let guarded = Guarded { stream: stream.boxed(), changes, permit };
     let items = unfold(Some(guarded), |guarded| async {
         let mut guarded = guarded?;
         let item = guarded.next().await?;
@@ -32,7 +31,7 @@ pub fn while_permitted<T: Send + 'static>(
 struct Guarded<T> {
     stream: BoxStream<'static, Result<T, Status>>,
     changes: watch::Receiver<AuthVersion>,
-    is_permitted: Box<dyn Fn() -> bool + Send>,
+    permit: Box<dyn Fn() -> Result<(), Rejection> + Send>,
 }
 
 impl<T> Guarded<T> {
@@ -43,8 +42,8 @@ impl<T> Guarded<T> {
                 Ok(()) = self.changes.changed() => None,
             };
             // The check follows the read, because the item may be newer than a change.
-            if !(self.is_permitted)() {
-                return Some(Err(rejected(AuthRejection::Denied.into())));
+            if let Err(rejection) = (self.permit)() {
+                return Some(Err(rejected(rejection)));
             } else if item.is_some() {
                 return item;
             }

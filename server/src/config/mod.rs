@@ -113,7 +113,7 @@ pub struct ServeArgs {
     #[arg(long, value_enum, default_value = "new", help_heading = "Clustering")]
     pub initial_cluster_state: ClusterState,
     /// Peer URL of any member of a running cluster to join on first start. Replaces
-    /// --initial-cluster.
+    /// --initial-cluster. With authentication, run `member add` first.
     #[arg(long, help_heading = "Clustering")]
     pub join: Option<String>,
     /// New peer URL of this member, if it has moved. Also record it with `member update`, or the

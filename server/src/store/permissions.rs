@@ -140,7 +140,7 @@ impl Auth {
     /// Returns an error if the user has since been deleted, or its password has changed.
     pub fn stream_permissions(&self, caller: &Caller) -> Result<Permissions<'_>, Rejection> {
         let mut caller = caller.clone();
-        if self.user(&caller.user).is_some_and(|user| user.since <= caller.auth_revision) {
+        if self.user(&caller.user).is_none_or(|user| user.since <= caller.auth_revision) {
             caller.auth_revision = self.revision;
         }
         self.effective_permissions(&caller)

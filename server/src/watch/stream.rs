@@ -20,8 +20,7 @@ use tonic::{Status, Streaming};
 use super::hub::Hub;
 use super::mailbox::{DueWatch, Mailbox};
 use super::source::WatchMemoryPermit;
-use crate::status::rejected;
-use crate::store::{AuthRejection, AuthVersion, EventFilter};
+use crate::store::{AuthVersion, EventFilter};
 
 /// The watch ID in responses that do not belong to a watch.
 const NO_WATCH: i64 = -1;
@@ -249,14 +248,13 @@ impl Stream {
     /// Cancels the watches for which the client has lost the permission.
     fn cancel_forbidden(&mut self) {
         self.auth_changes.mark_unchanged();
-        let forbidden =
-            self.watches.iter().filter(|(_, watch)| (self.permit)(&watch.filter).is_err());
-        for id in forbidden.map(|(id, _)| *id).collect::<Vec<_>>() {
+        let denial = |(id, watch): (&i64, &Watch)| Some((*id, (self.permit)(&watch.filter).err()?));
+        for (id, status) in self.watches.iter().filter_map(denial).collect::<Vec<_>>() {
             self.remove_watch(id);
             self.responses.push_back(WatchResponse {
                 watch_id: id,
                 canceled: true,
-                cancel_reason: reason(&rejected(AuthRejection::Denied.into())),
+                cancel_reason: reason(&status),
                 ..self.response(self.hub.revision())
             });
         }

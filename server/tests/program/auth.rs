@@ -294,7 +294,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         let (first, mut early) = open(None).await;
         assert_eq!(rejection(&first), "", "authentication is not enabled yet");
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
-        assert_eq!(early.next().await.cancel_reason, DENIED);
+        assert_eq!(early.next().await.cancel_reason, NO_USER);
         assert_eq!(rejection(&early.watch(watch("x", "", 0)).await), NO_USER);
         assert_eq!(rejection(&open(None).await.0), NO_USER);
         let wrong = open(Some(("token", "wrong.1"))).await.0;
@@ -333,7 +333,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
-        assert_eq!(stream.next().await.cancel_reason, DENIED);
+        assert_eq!(stream.next().await.cancel_reason, BAD_TOKEN);
         assert_eq!(rejection(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
         let changed = auth.auth_disable(with_token(&root, AuthDisableRequest {})).await;
         changed.expect("root should be allowed");

@@ -74,7 +74,7 @@ fn watch_of_a_deleted_user_receives_no_later_value() {
                 );
                 response = stream.next().await;
             }
-            assert!(response.cancel_reason.contains("permission denied"), "{response:?}");
+            assert!(response.cancel_reason.contains("invalid auth token"), "{response:?}");
         }
     });
 }

@@ -257,11 +257,7 @@ impl Admin {
         let needs_certificate = self.tokens.is_none() && !self.allows_unauthenticated;
         let encryption = match self.tls {
             Some(tls) => Encryption::Required { tls, needs_certificate },
-            None => {
-                let tokens = self.tokens.into_iter().flatten();
-                let secrets = tokens.filter(|token| Tls::from_secrets([token]).check().is_ok());
-                Encryption::Optional(Tls::from_secrets(secrets))
-            }
+            None => Encryption::WithTokens(self.tokens.unwrap_or_default()),
         };
         Server::new(routes, encryption)
     }

@@ -44,8 +44,8 @@ pub(super) struct Server {
 pub(super) enum Encryption {
     /// Only the public routes work without TLS.
     Required { tls: Tls, needs_certificate: bool },
-    /// A client may encrypt with one of the tokens, if any is suitable.
-    Optional(Tls),
+    /// A client may use one of these tokens as a secret, if it is long enough.
+    WithTokens(Vec<String>),
 }
 
 struct Connection {
@@ -161,9 +161,12 @@ impl Server {
     async fn handshake(&self, stream: TcpStream) -> io::Result<(Box<dyn Io>, Router)> {
         let (tls, plain_routes, needs_certificate) = match &self.encryption {
             Encryption::Required { tls, needs_certificate } => {
-                (tls, &self.public_routes, *needs_certificate)
+                (tls.clone(), &self.public_routes, *needs_certificate)
             }
-            Encryption::Optional(tls) => (tls, &self.all_routes, false),
+            Encryption::WithTokens(tokens) => {
+                let secrets = tokens.iter().filter(|token| Tls::is_valid_secret(token));
+                (Tls::from_secrets(secrets), &self.all_routes, false)
+            }
         };
         let mut first = [0];
         stream.peek(&mut first).await?;

@@ -48,7 +48,7 @@ fn token_is_not_sent_if_it_cannot_be_encrypted() {
         let service = Service::start(admin().tokens([FIRST]), mount, Phase::Running);
         let (outcome, relay) = run_remotely(&service, token, "member list");
         outcome.assert_fails(reason);
-        outcome.assert_fails("--allow-plain-text");
+        assert_eq!(outcome.stderr().contains("--allow-plain-text"), token != SECOND);
         assert!(!relay.has_seen(token));
         run_remotely(&service, FIRST, "member list --allow-plain-text").0.text();
     }

@@ -33,6 +33,9 @@ fn address_beyond_loopback_needs_a_secret() {
         Replica::builder(1).members([(1, "192.0.2.1:7001")]).disk(MemoryDisk::new()),
         alone().members([(1, "127.0.0.1:1"), (2, "[2001:db8::2]:7001")]),
         alone().join(["192.0.2.1:7001"]),
+        // This is not an IP address to Rust, but glibc resolves it without DNS.
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        alone().join(["0xc0000201:7001"]),
     ];
     for builder in builders {
         let error = builder.start(Journal::default).unwrap_err().to_string();
@@ -72,6 +75,7 @@ fn unusable_secret_prevents_the_start_and_is_not_shown() {
         (Tls::from_secrets(["", "\n"]), "at least 32"),
         (Tls::from_secrets([format!("{OLD} # since May")]), "without spaces"),
         (file("comment", &format!("{OLD} # since May")), "line 1 of"),
+        (file("short", &OLD[1..]), "short must be a secret"),
         (file("empty", "# production\n"), "empty contains no secret"),
         (Tls::from_secret_file(dir.path().join("missing")), "missing: "),
     ] {

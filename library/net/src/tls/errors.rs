@@ -32,8 +32,8 @@ impl Kind {
             (Ok(error @ Error::InvalidMessage(_)), _) => format!("{error}; {MIXED_TLS_HINT}"),
             (Ok(error), Self::Certificates) => format!("{error}{}", certificate_hint(&error)),
             (Ok(error), Self::Secret) => format!(
-                "the replicas have different secrets ({error}); each must list the first secret of \
-                 all others"
+                "the replicas have different secrets, or the peer uses certificates ({error}); \
+                 each replica must list the first secret of all others"
             ),
         };
         io::Error::new(TLS_ERROR, text)

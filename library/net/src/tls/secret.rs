@@ -6,6 +6,7 @@
 //! common.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
@@ -22,7 +23,7 @@ use rustls::{
 };
 
 use super::provider::provider;
-use crate::secret_file::trim;
+use crate::secret_file::{read_secret_file, trim};
 
 /// An eavesdropper sees the name of a key, and can test guesses against it offline.
 const SECRET_BYTES_MIN: usize = 32;
@@ -41,20 +42,20 @@ impl Secrets {
     pub(super) fn new(secrets: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let secrets = secrets.into_iter().map(|secret| trim(secret.as_ref()).to_owned());
         let secrets: Vec<_> = secrets.filter(|secret| !secret.is_empty()).collect();
-        let is_valid = |secret: &String| {
-            secret.len() >= SECRET_BYTES_MIN && secret.bytes().all(|byte| byte.is_ascii_graphic())
-        };
-        if secrets.is_empty() || !secrets.iter().all(is_valid) {
-            return Self::invalid(format!(
+        if secrets.is_empty() || !secrets.iter().all(|secret| is_valid(secret)) {
+            return Self(Err(format!(
                 "a secret needs at least {SECRET_BYTES_MIN} random ASCII characters, without \
                  spaces; create one with `openssl rand -hex 32`"
-            ));
+            )));
         }
         Self(Ok(secrets))
     }
 
-    pub(super) fn invalid(reason: String) -> Self {
-        Self(Err(reason))
+    pub(super) fn read(path: &Path) -> Self {
+        let in_file =
+            |reason| format!("each line of {} must be a secret; {reason}", path.display());
+        let lines = read_secret_file(path, "secret").map_err(|error| error.to_string());
+        Self(lines.and_then(|lines| Self::new(lines).0.map_err(in_file)))
     }
 
     pub(super) fn client(&self) -> io::Result<ClientConfig> {
@@ -88,6 +89,10 @@ impl Secrets {
         let keys = secrets.iter().map(|secret| derive(&provider, secret));
         Ok(Keys { keys: keys.collect::<Result<_, _>>().map_err(io::Error::other)?, provider })
     }
+}
+
+pub(super) fn is_valid(secret: &str) -> bool {
+    secret.len() >= SECRET_BYTES_MIN && secret.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 fn derive(provider: &CryptoProvider, secret: &str) -> Result<Arc<CertifiedKey>, Error> {
