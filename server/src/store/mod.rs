@@ -55,7 +55,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft::Context;
 use littleraft::raw::{
-    Admission, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
+    Durable, DurableStateMachine, Encoding, JoinPolicy, LibraryState, LogId, RawStateMachine,
+    Stager,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
@@ -339,11 +340,11 @@ impl RawStateMachine for Store {
 
     /// A member receives all data, so only `member add`, which needs the root role, may add one
     /// while authentication is enabled.
-    fn admission(&self) -> Admission {
+    fn join_policy(&self) -> JoinPolicy {
         if self.shared().read().auth.enabled {
-            Admission::ListedOnly
+            JoinPolicy::ListedOnly
         } else {
-            Admission::TokenOptional
+            JoinPolicy::TokenOptional
         }
     }
 }

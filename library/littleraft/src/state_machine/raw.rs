@@ -147,8 +147,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
 
     /// Returns which replicas may add themselves to the cluster with
     /// [`join`](crate::Builder::join). The leader's state decides.
-    fn admission(&self) -> Admission {
-        Admission::WithToken
+    fn join_policy(&self) -> JoinPolicy {
+        JoinPolicy::WithToken
     }
 }
 
@@ -156,7 +156,7 @@ pub trait RawStateMachine: Sized + Send + 'static {
 /// [TLS](crate::guide::operations#protect-the-cluster) keeps attackers out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Admission {
+pub enum JoinPolicy {
     /// Those that have the cluster's [token](crate::config::Config::token).
     #[default]
     WithToken,

@@ -6,7 +6,7 @@ use littleraft::config::Tls;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{JoinErrorKind, StartError};
 use littleraft::membership::MemberChange;
-use littleraft::raw::{Admission, Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::raw::{Bytes, Encoding, InMemory, JoinPolicy, RawStateMachine};
 use littleraft::{Builder, Context, Replica};
 use littleraft_test_support::Relay;
 use littleraft_testing::{App, Test, Work};
@@ -177,8 +177,8 @@ impl RawStateMachine for Door {
         Ok(())
     }
 
-    fn admission(&self) -> Admission {
-        if self.0 { Admission::ListedOnly } else { Admission::TokenOptional }
+    fn join_policy(&self) -> JoinPolicy {
+        if self.0 { JoinPolicy::ListedOnly } else { JoinPolicy::TokenOptional }
     }
 }
 

@@ -9,7 +9,7 @@ use super::*;
 use crate::Replica;
 use crate::internal::WITNESS;
 use crate::raft_loop::peers::admission::plan_change;
-use crate::raw::{Admission, RawStateMachine};
+use crate::raw::{JoinPolicy, RawStateMachine};
 use crate::tests::fixture::{self, Journal, Node, Tasks, TestDisk};
 
 #[test]
@@ -54,13 +54,13 @@ fn leader_plans_a_change_or_rejects_the_request() {
             initial_members: Vec::new(),
         };
         let plan = |admission| plan_change(&listed, new(id), &request, admission);
-        assert_eq!(plan(Admission::WithToken), *expected, "{row:?}");
+        assert_eq!(plan(JoinPolicy::WithToken), *expected, "{row:?}");
         let is_unlisted = (id, address) == (5, "5");
-        assert_eq!(plan(Admission::ListedOnly) == Err(NotListed), is_unlisted, "{row:?}");
+        assert_eq!(plan(JoinPolicy::ListedOnly) == Err(NotListed), is_unlisted, "{row:?}");
         if token_hash.is_none() {
-            assert_ne!(plan(Admission::TokenOptional), Err(Token), "{row:?}");
+            assert_ne!(plan(JoinPolicy::TokenOptional), Err(Token), "{row:?}");
         } else {
-            assert_eq!(plan(Admission::TokenOptional), *expected, "{row:?}");
+            assert_eq!(plan(JoinPolicy::TokenOptional), *expected, "{row:?}");
         }
     }
 }
