@@ -120,9 +120,13 @@ impl Http {
             let reason = "a backup cannot be encrypted without a token or a certificate".into();
             return Err(RequestError::Failed(explain(reason)));
         };
+        if !Tls::is_valid_secret(token) {
+            let reason = "encryption needs a token of at least 32 ASCII characters".into();
+            return Err(RequestError::Failed(explain(reason)));
+        }
         let tls = Tls::from_secrets([token]);
         tls.check().map_err(|error| {
-            RequestError::Failed(explain(format!("the token cannot serve as a key ({error})")))
+            RequestError::Failed(explain(format!("cannot encrypt the connection ({error})")))
         })?;
         encrypt(stream, address, &tls).await.map_err(|error| {
             let cause = error.get_ref().and_then(|cause| cause.downcast_ref());

@@ -3,8 +3,7 @@ use std::{fmt, io};
 
 use littleraft_core::DecodeError;
 
-pub(crate) const MIXED_TLS_HINT: &str = "enable TLS on all replicas or on none, and set \
-    `allow_unauthenticated` while only some have it";
+pub(crate) const MIXED_TLS_HINT: &str = "enable TLS on all replicas or on none";
 
 /// An error returned when an endpoint cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +127,16 @@ pub enum Reason {
     /// A frame arrived too slowly.
     #[error("timed out waiting for the rest of a message")]
     TooSlow,
+}
+
+impl Reason {
+    /// Returns whether the two sides cannot connect until their settings or releases change.
+    pub fn needs_operator(&self) -> bool {
+        matches!(
+            self,
+            Self::ByPeer(_) | Self::VersionMismatch { .. } | Self::Tls(_) | Self::Unprotected(_)
+        )
+    }
 }
 
 /// The reason why a connection was not established or has ended.

@@ -21,6 +21,14 @@ impl Security {
         self.tls.is_some() || self.allows_unauthenticated
     }
 
+    /// Returns a reminder to log if the endpoint has TLS, but does not require it.
+    pub fn warning(&self) -> Option<&'static str> {
+        (self.tls.is_some() && self.allows_unauthenticated).then_some(
+            "anyone can still connect without TLS; remove `allow_unauthenticated` once all members \
+             have TLS",
+        )
+    }
+
     /// Checks that the endpoint may listen on `address`, or connect to it.
     ///
     /// # Errors

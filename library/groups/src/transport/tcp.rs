@@ -22,6 +22,9 @@ pub(crate) fn listen(options: &Options, endpoint: Arc<Endpoint>) -> io::Result<B
         tls: options.tls.clone(),
         allows_unauthenticated: options.allow_unauthenticated,
     };
+    if let Some(warning) = security.warning() {
+        tracing::warn!("{warning}");
+    }
     Ok(Box::new(listener.secured_by(security).start(Arc::new(Incoming(endpoint)))?))
 }
 
@@ -53,9 +56,7 @@ impl Handler for Incoming {
     fn rejected(&self, rejection: Rejection) {
         tracing::warn!(%rejection, "connection or message rejected");
         let Rejection { side, address, reason, .. } = rejection;
-        if side == Side::Dialing
-            && matches!(reason, Reason::ByPeer(_) | Reason::VersionMismatch { .. })
-        {
+        if side == Side::Dialing && reason.needs_operator() {
             self.0.connection_failed(&address, peers::Reason::Rejected(reason.to_string()));
         }
     }

@@ -1,12 +1,14 @@
 //! A cluster is closed by default, and one shared secret protects it on a network.
 
 use std::fs;
+use std::time::Duration;
 
 use littleraft::config::Tls;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{JoinErrorKind, StartError};
 use littleraft::membership::MemberChange;
 use littleraft::raw::{Bytes, Encoding, InMemory, JoinPolicy, RawStateMachine};
+use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica};
 use littleraft_test_support::Relay;
 use littleraft_testing::{App, Test, Work};
@@ -85,6 +87,17 @@ fn unusable_secret_prevents_the_start_and_is_not_shown() {
         assert!(error.to_string().contains(reason), "{error}");
         assert!(!format!("{shown} {error} {error:?}").contains(&OLD[1..9]));
     }
+}
+
+#[test]
+fn request_names_a_different_secret() {
+    let hosts = Hosts::tcp();
+    let start = |id, secret| hosts.start(hosts.initial(id, 2).tls(Tls::from_secrets([secret])));
+    let (first, _second) = (start(1, OLD), start(2, NEW));
+    await_status(&first, |status| status.rejected.is_some());
+    let options = ProposeOptions::new().timeout(Duration::from_millis(10));
+    let error = wait(first.propose_with("written".into(), options)).unwrap_err();
+    assert!(error.to_string().contains("different secrets"), "{error}");
 }
 
 #[test]
@@ -191,7 +204,7 @@ fn new_leader_admits_nobody_by_an_outdated_state() {
     wait(first.propose(Bytes::new())).unwrap();
     stop([first]);
 
-    hosts.hub().slow_down(1, Work::Apply, std::time::Duration::from_secs(5));
+    hosts.hub().slow_down(1, Work::Apply, Duration::from_secs(5));
     let first = start(hosts.initial(1, 1));
     await_leadership(&first);
     assert_eq!(rejection(&start(hosts.joining(2, 1))), JoinErrorKind::NotListed);
