@@ -132,6 +132,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let finish = || {
         out.sync_all()?;
         let backup = check(&partial)?;
+        keep_unless_superseded(&args.file, backup.content.summary.revision)?;
         if args.format == BackupFormat::Etcd && !backup.is_etcd_format() {
             convert(backup, &partial)?;
         }
@@ -143,6 +144,24 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
         drop(fs::remove_file(&partial));
     }
     saved
+}
+
+/// Renames an existing file, unless it is a backup with at most this `revision`. A cluster that has
+/// lost all its volumes starts empty, and must not replace the only backup of its data.
+fn keep_unless_superseded(path: &Path, revision: i64) -> io::Result<()> {
+    let has_data = fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
+    if !has_data || check(path).is_ok_and(|old| old.content.summary.revision <= revision) {
+        return Ok(());
+    }
+    let mut names = (1..).map(|number| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!(".kept-{number}"));
+        PathBuf::from(name)
+    });
+    let kept = names.find(|name| !name.exists()).expect("names should be unlimited");
+    data_dir::rename(path, &kept)?;
+    eprintln!("{} was not an earlier backup, so it is now {}", path.display(), kept.display());
+    Ok(())
 }
 
 fn check(path: &Path) -> io::Result<Backup> {

@@ -119,7 +119,8 @@ enum ClusterCommand {
     FinishUpgrade(ClusterArgs),
     /// Save the state in a file, including all writes that were acknowledged before
     Backup {
-        /// File to create. An existing file is replaced once the backup has been verified
+        /// File to create. It replaces an earlier backup of the same cluster. Any other file is renamed
+        /// to FILE.kept-N
         file: PathBuf,
         /// The cluster.
         #[command(flatten)]

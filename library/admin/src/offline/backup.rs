@@ -82,6 +82,14 @@ impl Backup {
         Ok(Self { header, time })
     }
 
+    /// Returns whether `input` starts like an earlier backup of the same cluster.
+    #[cfg(feature = "cli")]
+    pub(crate) fn supersedes(&self, mut input: impl Read) -> bool {
+        Header::read(&mut input).is_ok_and(|old| {
+            old.cluster == self.cluster() && old.position.index <= self.position().index
+        })
+    }
+
     /// Returns the id of the cluster from which the backup was taken.
     pub fn cluster(&self) -> u64 {
         self.header.cluster

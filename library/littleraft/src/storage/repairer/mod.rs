@@ -17,6 +17,8 @@ pub use self::member_file::MemberFile;
 
 /// The subdirectory of the data directory that holds the old data until a repair completes.
 const CORRUPT_DATA: &str = "corrupt";
+/// The subdirectory with the files of a durable state machine, unless the application chooses one.
+pub(crate) const DEFAULT_STATE_DIR: &str = "state";
 
 /// The paths and settings for repairing a member.
 #[derive(Clone)]

@@ -8,7 +8,7 @@ use littleraft_core::ReplicaId;
 use littleraft_wal::CorruptDirectory;
 
 use super::member_file::{MemberFile, RepairRecord};
-use super::{CORRUPT_DATA, RepairError, Repairer};
+use super::{CORRUPT_DATA, DEFAULT_STATE_DIR, RepairError, Repairer};
 use crate::storage::open_failed;
 
 /// The name prefix of each repair's directory in [`CORRUPT_DATA`].
@@ -68,8 +68,7 @@ impl Repairer {
         self.record_repair(&mut file, cause, now, None);
         // Move the state first, so that a crash cannot leave it next to an empty log.
         if let Some(state) = &self.state {
-            let target = to.join(state.file_name().unwrap_or_default());
-            self.move_to(state, &target).map_err(not_moved(state))?;
+            self.move_state(state, &to, now).map_err(not_moved(state))?;
         }
         for name in &old.names {
             let path = self.dir.join(name);
@@ -77,6 +76,23 @@ impl Repairer {
         }
         self.record_repair(&mut file, cause, now, Some(name));
         self.old_data().try_for_each(|dir| self.make_room(&dir))
+    }
+
+    /// A directory that the application has chosen may have other files too, so it gets a name
+    /// that no repair deletes.
+    fn move_state(&self, state: &Path, old_data: &Path, now: Duration) -> io::Result<()> {
+        if *state == self.dir.join(DEFAULT_STATE_DIR) {
+            return self.move_to(state, &old_data.join(DEFAULT_STATE_DIR));
+        }
+        let mut kept = sibling(state).into_os_string();
+        kept.push(format!("-{}", now.as_millis()));
+        self.move_to(state, kept.as_ref())?;
+        tracing::warn!(
+            "moved the old state directory to {}; delete it once the repair has finished, unless \
+             it has other files of yours",
+            kept.display()
+        );
+        Ok(())
     }
 
     fn record_repair(
@@ -129,7 +145,7 @@ impl Repairer {
 
     /// Returns the directories in which a repair may have kept old data.
     pub(crate) fn old_data(&self) -> impl Iterator<Item = PathBuf> {
-        let state = self.state.as_deref().map(sibling);
+        let state = self.state.as_ref().map(|_| sibling(&self.dir.join(DEFAULT_STATE_DIR)));
         [self.dir.join(CORRUPT_DATA)].into_iter().chain(state)
     }
 
@@ -172,7 +188,7 @@ impl Repairer {
     }
 }
 
-/// Returns the path at which a state is kept if it is not on the log's file system.
+/// Returns the path at which a state is kept if it cannot be moved into the data directory.
 fn sibling(state: &Path) -> PathBuf {
     let mut name = state.file_name().unwrap_or_default().to_owned();
     name.push(".before-raft-repair");
