@@ -86,10 +86,7 @@ impl RestoreArgs {
         let index = backup.position().index;
         let next_steps = match self.members.len() {
             1 => NEXT_STEPS,
-            _ => {
-                "Restore the same backup on each other member, and start all of them. Data from an \
-                 earlier restore of this backup has the same cluster ID, so move it aside first."
-            }
+            _ => "Restore the same backup on each other member, and start all of them.",
         };
         let text =
             format!("restored index {index} as replica {id} of cluster {cluster:x}\n{next_steps}");

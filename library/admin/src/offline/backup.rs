@@ -111,6 +111,7 @@ impl Backup {
         restoration.token_hash = self.header.token_hash;
         let last = self.position();
         restoration.begin = LogId::new(last.index + 1, last.term + 1);
+        restoration.predecessor = Some(self.cluster());
         restoration.time = self.time;
         restoration.version = Some(self.header.version);
         restoration

@@ -12,6 +12,7 @@
 
 mod backup;
 mod error;
+mod fencing;
 mod inspect;
 mod owner;
 mod recover;

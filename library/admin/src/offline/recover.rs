@@ -23,6 +23,7 @@ use littleraft_core::{
 use littleraft_wal::{Disk, Options, RealDisk, SnapshotStore};
 
 use super::error::{Cause, Error};
+use super::fencing::first_term;
 
 /// The options for [`recover_cluster`], which also confirm that the operator accepts data loss.
 #[derive(Clone, Debug)]
@@ -367,6 +368,7 @@ impl LockedDirectory {
             members: vec![own],
             cluster,
             settings_hash: recovered_hash(cluster),
+            predecessor: Some(self.survivor.cluster),
             ..self.membership.clone()
         };
         let write = self.recovery_write(&membership, recovery);
@@ -378,7 +380,7 @@ impl LockedDirectory {
     /// Returns the write that the replica would make if it won a new term alone and committed
     /// `membership`.
     fn recovery_write(&self, membership: &Membership, recovery: &Recovery) -> Write {
-        let term = self.survivor.term + 1;
+        let term = first_term(self.survivor.term, self.env.wall);
         let newest = self.restored.tail.last().map_or(0, |entry| entry.time);
         let time = newest.max(to_cluster_time(self.env.wall).as_nanos());
         let first = LogId::new(self.survivor.last.index + 1, term);

@@ -6,6 +6,7 @@
 //! snapshot.
 
 use std::path::Path;
+use std::time::SystemTime;
 use std::{fmt, io, panic, thread};
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use littleraft_core::{
 use littleraft_wal::Options;
 
 use super::error::{Cause, Error};
+use super::fencing::first_term;
 use super::recover::{RecoveryEnv, entry};
 
 /// The position after which the log of a restored cluster starts.
@@ -37,6 +39,8 @@ pub struct Restoration {
     cluster_id: Option<u64>,
     /// The state machine version of the backup. If it is unknown, the members' binaries decide.
     pub(crate) version: Option<u32>,
+    /// The cluster from which the backup was taken, if that is known.
+    pub(crate) predecessor: Option<u64>,
     /// The time of the restored state.
     pub(crate) time: ClusterTime,
     /// The position after which the log begins.
@@ -60,6 +64,7 @@ impl Restoration {
             first_command: None,
             cluster_id: None,
             version: None,
+            predecessor: None,
             time: ClusterTime::ZERO,
             begin: BEGIN,
         }
@@ -106,6 +111,7 @@ impl Restoration {
             cluster: self.cluster(),
             token_hash: self.token_hash,
             settings_hash: self.settings_hash(),
+            predecessor: self.predecessor,
             ..Membership::initial(self.members.iter().cloned())
         };
         if let Some(version) = self.version {
@@ -129,7 +135,7 @@ impl Restoration {
 
     /// Returns the write that starts the log after the restored state, in a term that never had a
     /// leader. Its entry counts as committed, because no replica without it can be elected.
-    fn first_write(&self) -> Write {
+    fn first_write(&self, now: SystemTime) -> Write {
         let (kind, payload) = match &self.first_command {
             Some(command) => (EntryKind::Command, command.clone()),
             None => (EntryKind::Noop, Bytes::new()),
@@ -140,7 +146,7 @@ impl Restoration {
         Write {
             id: 0,
             hard_state: HardState {
-                current_term: position.term,
+                current_term: first_term(position.term, now),
                 commit_index: position.index,
                 ..HardState::default()
             },
@@ -198,7 +204,7 @@ pub fn restore_cluster_in(
     dir: &Path,
     restoration: &Restoration,
 ) -> Result<u64, Error> {
-    create_storage(env, dir, restoration)?.append(&restoration.first_write())?;
+    create_storage(env, dir, restoration)?.append(&restoration.first_write(env.wall))?;
     Ok(restoration.cluster())
 }
 
@@ -211,7 +217,8 @@ pub(crate) fn restore_view(
 ) -> Result<u64, Error> {
     let sessions = restoration.sessions().to_bytes();
     let mut snapshot = FullSnapshot { sessions, view };
-    let mut storage = create_storage(&RecoveryEnv::real(), dir, restoration)?;
+    let env = RecoveryEnv::real();
+    let mut storage = create_storage(&env, dir, restoration)?;
     let base = restoration.base();
     if let Some(stager) = stager {
         let mut placeholder =
@@ -220,7 +227,7 @@ pub(crate) fn restore_view(
     } else {
         storage.files.save(&base, &mut snapshot)?;
     }
-    storage.append(&restoration.first_write())?;
+    storage.append(&restoration.first_write(env.wall))?;
     Ok(restoration.cluster())
 }
 

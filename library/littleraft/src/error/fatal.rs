@@ -43,6 +43,7 @@ impl FatalError {
             FatalCause::Replaced
             | FatalCause::ClusterLostEntries { .. }
             | FatalCause::ClusterConflict { .. }
+            | FatalCause::PredecessorRunning { .. }
             | FatalCause::Corrupt(_)
             | FatalCause::CorruptState(_)
             | FatalCause::Diverged { .. }
@@ -103,6 +104,16 @@ pub enum FatalCause {
     )]
     ClusterConflict {
         /// A member of the original cluster.
+        peer: ReplicaId,
+    },
+    /// The cluster from which this one was restored or recovered still has a leader.
+    #[error(
+        "this cluster was restored or recovered, but replica {peer} of the cluster that it replaces \
+         is still working; decide which of the two to keep, stop all replicas of the other, and \
+         move their data aside"
+    )]
+    PredecessorRunning {
+        /// A member of the old cluster.
         peer: ReplicaId,
     },
     /// The cluster uses a feature of a newer release of this library.

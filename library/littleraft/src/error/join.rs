@@ -135,9 +135,15 @@ pub enum JoinCause {
          healthy member, or stop that host to bootstrap a new cluster"
     )]
     ExistingCluster(String),
-    /// A sole initial member waits for a ping, in case its cluster has grown.
+    /// A cluster that has a leader and lists this restored replica has a member at this address.
+    #[error(
+        "this replica was restored, but the cluster that it replaces is still working, and has a \
+         member at {0}; stop all replicas of that cluster, and move their data aside"
+    )]
+    Predecessor(String),
+    /// A sole initial member or a restored one waits for the pings of an existing cluster.
     #[error("waiting briefly for members of an existing cluster")]
-    SoleMember,
+    AwaitingPings,
     /// The state machine has data but no log, which is never the initial state of a new cluster.
     #[error("{}", StartError::StateWithoutLog)]
     StateWithoutLog,

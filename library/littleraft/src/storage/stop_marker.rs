@@ -13,6 +13,8 @@ use crate::error::{FatalCause, StartError, StopReason};
 
 /// A file in the data directory, which records a member of the cluster that this one duplicates.
 const DUPLICATE: &str = "duplicate";
+/// A file in the data directory, which records a member of the cluster that this one replaces.
+const PREDECESSOR: &str = "predecessor";
 /// A file in the data directory, which records the index at which the state has diverged.
 const DIVERGED: &str = "diverged";
 
@@ -32,6 +34,7 @@ impl StopMarker {
         let written = match reason.fatal_cause() {
             Some(FatalCause::Diverged { index }) => self.write_marker(DIVERGED, *index),
             Some(FatalCause::ClusterConflict { peer }) => self.write_marker(DUPLICATE, peer.0),
+            Some(FatalCause::PredecessorRunning { peer }) => self.write_marker(PREDECESSOR, peer.0),
             _ => return,
         };
         if let Err(error) = written {
@@ -48,6 +51,10 @@ impl StopMarker {
         }
         if let Some((peer, marker)) = self.read_marker(DUPLICATE)? {
             let reason = FatalCause::ClusterConflict { peer: peer.into() }.into();
+            return Err(FatalCause::Blocked { reason, marker }.into());
+        }
+        if let Some((peer, marker)) = self.read_marker(PREDECESSOR)? {
+            let reason = FatalCause::PredecessorRunning { peer: peer.into() }.into();
             return Err(FatalCause::Blocked { reason, marker }.into());
         }
         Ok(())

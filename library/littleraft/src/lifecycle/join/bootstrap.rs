@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
 use littleraft_core::message::Ping;
-use littleraft_core::{Instant, Member, Membership, ReplicaId};
+use littleraft_core::{Instant, Member, MemberId, Membership, ReplicaId};
 
 use super::applicant::{Applicant, DiskContents};
 use super::discovery::{Discovery, PEERS_MAX};
@@ -24,8 +24,8 @@ use crate::error::JoinCause;
 use crate::runtime::time::PING_INTERVAL;
 use crate::storage::release::set_initial_version;
 
-/// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
-const SOLE_MEMBER_DELAY: Duration = PING_INTERVAL.saturating_mul(2);
+/// How long a sole or restored member waits for a ping, and how long a ping blocks a bootstrap.
+const PING_DELAY: Duration = PING_INTERVAL.saturating_mul(2);
 const PING_LIFETIME: Duration = PING_INTERVAL.saturating_mul(5);
 
 /// The cluster that a replica would bootstrap.
@@ -35,14 +35,16 @@ pub(super) struct Bootstrap {
     pub(super) token_hash: Option<u64>,
     /// Whether the members came from a peer. They are not passed on, so that they can be corrected.
     is_adopted: bool,
-    /// The time and the source of the latest ping from a cluster with the same settings.
+    /// The factor by which the pings of a cluster are less frequent than usual.
+    interval_factor: u32,
+    /// The time and the source of the latest ping from a cluster that blocks the bootstrap.
     existing: Option<(Instant, String)>,
     /// The time of the first attempt at a bootstrap with the current members.
     started_at: Option<Instant>,
 }
 
 impl Bootstrap {
-    pub(super) fn new(Applicant { settings, data, .. }: &Applicant) -> Self {
+    pub(super) fn new(Applicant { settings, data, .. }: &Applicant, interval_factor: u32) -> Self {
         let (members, token_hash) = match data {
             DiskContents::Restored(first) => (first.members.clone(), Some(first.token_hash)),
             DiskContents::Corrupt(_) => (Vec::new(), settings.token_hash()),
@@ -51,15 +53,29 @@ impl Bootstrap {
             }
             _ => (Vec::new(), settings.token_hash()),
         };
-        Self { members, token_hash, is_adopted: false, existing: None, started_at: None }
+        Self {
+            members,
+            token_hash,
+            interval_factor,
+            is_adopted: false,
+            existing: None,
+            started_at: None,
+        }
     }
 
     pub(super) fn given_members(&self) -> &[Member] {
         if self.is_adopted { &[] } else { &self.members }
     }
 
-    pub(super) fn handle_ping(&mut self, now: Instant, ping: &Ping) {
-        if ping.settings_hash == self.settings_hash() {
+    /// Handles a ping that was meant for the directory `to`.
+    pub(super) fn handle_ping(&mut self, now: Instant, own: &Applicant, to: MemberId, ping: &Ping) {
+        let is_blocking = match own.data {
+            // A restore abandons the existing cluster, but must not run beside it. A straggler has
+            // no leader, and the restored cluster itself lists this directory.
+            DiskContents::Restored(_) => ping.is_caught_up && to != own.id,
+            _ => ping.settings_hash == self.settings_hash(),
+        };
+        if is_blocking {
             self.existing = Some((now, ping.source.clone()));
         }
     }
@@ -150,6 +166,9 @@ impl Bootstrap {
                 self.check_ready(now, own, peers).err().unwrap_or(error)
             }
             JoinCause::MissingMembers(_) => self.check_pings(now).err().unwrap_or(error),
+            _ if matches!(own.data, DiskContents::Restored(_)) => {
+                self.blocked_by(now).map_or(error, JoinCause::Predecessor)
+            }
             _ => error,
         });
         Some(first.and_then(|first| {
@@ -254,8 +273,7 @@ impl Bootstrap {
         peers: &Discovery,
     ) -> Result<(), JoinCause> {
         match own.data {
-            // A restore is the operator's decision to abandon the existing cluster.
-            DiskContents::Restored(_) => return Ok(()),
+            DiskContents::Restored(_) => return self.check_no_predecessor(now),
             DiskContents::StateOnly(_) if !self.may_import(own) => {
                 return Err(JoinCause::StateWithoutLog);
             }
@@ -283,15 +301,29 @@ impl Bootstrap {
     /// Checks that no cluster with the same settings is running, as far as pings show.
     fn check_pings(&mut self, now: Instant) -> Result<(), JoinCause> {
         let waited = now - *self.started_at.get_or_insert(now);
-        match (&self.existing, &self.members[..]) {
-            (Some((at, source)), _) if now < *at + PING_LIFETIME => {
-                Err(JoinCause::ExistingCluster(source.clone()))
-            }
-            (_, [sole]) if waited < SOLE_MEMBER_DELAY && !is_local(&sole.address) => {
-                Err(JoinCause::SoleMember)
+        match (self.blocked_by(now), &self.members[..]) {
+            (Some(source), _) => Err(JoinCause::ExistingCluster(source)),
+            (_, [sole]) if waited < PING_DELAY && !is_local(&sole.address) => {
+                Err(JoinCause::AwaitingPings)
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks that no working cluster lists this restored replica, as far as pings show.
+    fn check_no_predecessor(&mut self, now: Instant) -> Result<(), JoinCause> {
+        let waited = now - *self.started_at.get_or_insert(now);
+        match self.blocked_by(now) {
+            Some(source) => Err(JoinCause::Predecessor(source)),
+            None if waited < self.interval_factor * PING_DELAY => Err(JoinCause::AwaitingPings),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the source of a recent ping that blocks the bootstrap.
+    fn blocked_by(&self, now: Instant) -> Option<String> {
+        let (at, source) = self.existing.as_ref()?;
+        (now < *at + self.interval_factor * PING_LIFETIME).then(|| source.clone())
     }
 
     fn settings_hash(&self) -> u64 {

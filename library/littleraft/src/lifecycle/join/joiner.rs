@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::Body;
-use littleraft_core::{Instant, Member, MemberId, Membership, Message, SnapshotMeta};
+use littleraft_core::{
+    Instant, Member, MemberId, Membership, Message, PLAUSIBLE_MAX, SnapshotMeta,
+};
 
 use super::applicant::{Applicant, DiskContents};
 use super::bootstrap::Bootstrap;
@@ -30,6 +32,8 @@ pub(crate) struct Admission {
     pub id: MemberId,
     /// The membership, and its position in the log.
     pub committed: SnapshotMeta,
+    /// A term that the cluster has reached. After a restore, it is too high to approach in steps.
+    pub term: u64,
 }
 
 /// How a replica enters its cluster.
@@ -86,7 +90,7 @@ impl Joiner {
     /// Returns a joiner that has not sent a request yet.
     pub(super) fn new(own: Applicant, process: u64, interval_factor: u32) -> Self {
         Self {
-            bootstrap: Bootstrap::new(&own),
+            bootstrap: Bootstrap::new(&own, interval_factor),
             own,
             process,
             peers: Discovery::default(),
@@ -141,7 +145,7 @@ impl Joiner {
     pub(super) fn handle(&mut self, now: Instant, message: Message) {
         match message.body {
             Body::Ping(ping) if is_valid_address(&ping.source) => {
-                self.bootstrap.handle_ping(now, &ping);
+                self.bootstrap.handle_ping(now, &self.own, message.to, &ping);
                 self.warnings.extend(self.peers.handle_ping(&self.own, message.cluster, *ping));
             }
             Body::Join(request)
@@ -157,7 +161,12 @@ impl Joiner {
             Body::JoinReply(reply)
                 if (message.to, reply.process) == (self.own.id, self.process) =>
             {
-                self.handle_reply(now, message.cluster, message.from, reply.outcome);
+                self.handle_reply(
+                    now,
+                    (message.cluster, message.term),
+                    message.from,
+                    reply.outcome,
+                );
             }
             _ => {}
         }
@@ -166,7 +175,7 @@ impl Joiner {
     fn handle_reply(
         &mut self,
         now: Instant,
-        cluster: u64,
+        (cluster, term): (u64, u64),
         from: MemberId,
         mut outcome: JoinOutcome,
     ) {
@@ -174,17 +183,22 @@ impl Joiner {
         if let (JoinOutcome::Accepted(committed), DiskContents::Restored(own)) =
             (&outcome, &self.own.data)
         {
-            // The logs of two backups would match, although the states differ.
-            if committed.membership.settings_hash != own.settings_hash {
+            // The logs of two backups would match, although the states differ. And an earlier
+            // restore of this backup would undo this one, by accepting it as a replacement.
+            let listed = committed.membership.member(self.own.id.replica).map(Member::member_id);
+            if committed.membership.settings_hash != own.settings_hash
+                || listed != Some(self.own.id)
+            {
                 outcome = JoinOutcome::Rejected(JoinRejection::OtherSettings);
             }
         }
         if let JoinOutcome::Accepted(committed) = outcome {
             let is_wanted = cluster != Message::NO_CLUSTER
                 && self.own.cluster().is_none_or(|own| own == cluster);
-            if is_wanted && committed.is_plausible() && committed.membership.contains(self.own.id) {
+            let is_plausible = committed.is_plausible() && term < PLAUSIBLE_MAX;
+            if is_wanted && is_plausible && committed.membership.contains(self.own.id) {
                 let id = self.own.id;
-                self.admission = Some(Admission { cluster, id, committed });
+                self.admission = Some(Admission { cluster, id, committed, term });
             }
         } else {
             self.peers.record_reply(now, from, outcome);
@@ -205,6 +219,7 @@ impl Joiner {
         }
         let bootstrap = self.bootstrap.try_bootstrap(now, &self.own, &self.peers);
         Err(match (bootstrap, self.peers.rejection()) {
+            (Some(Err(error @ JoinCause::Predecessor(_))), _) => error,
             // A cluster that lists this replica takes precedence over a new one.
             (_, Some((by, reason @ (JoinRejection::StillActive | JoinRejection::InProgress)))) => {
                 JoinCause::Rejected { by, reason }

@@ -240,7 +240,7 @@ fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
     assert!(poll(&mut sole("127.0.0.1:1"), START).is_ok());
     let mut remote = sole("10.0.0.1:1");
     for now in [START + SECOND, START + 3 * SECOND - SECOND / 10] {
-        assert_eq!(poll(&mut remote, now), Err(JoinCause::SoleMember));
+        assert_eq!(poll(&mut remote, now), Err(JoinCause::AwaitingPings));
     }
     assert!(poll(&mut remote, START + 3 * SECOND).is_ok());
 }
@@ -255,7 +255,7 @@ fn wait_of_a_sole_member_starts_when_it_gets_its_list() {
     );
     // Only pings with the settings of the new list show whether that cluster exists.
     joiner.initialize(vec![Member::voter(1, "10.0.0.1:1")]);
-    assert_eq!(poll(&mut joiner, START + 10 * SECOND), Err(JoinCause::SoleMember));
+    assert_eq!(poll(&mut joiner, START + 10 * SECOND), Err(JoinCause::AwaitingPings));
     assert!(poll(&mut joiner, START + 12 * SECOND).is_ok());
 }
 

@@ -1,0 +1,20 @@
+//! The first term of a cluster that succeeds another.
+//!
+//! Applications use terms as fencing tokens, so it must exceed every term of the old cluster, and of
+//! any earlier restore of the same backup. Those terms are unknown, so the clock supplies a bound.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// More terms than a cluster uses, unless it has itself been restored.
+const GAP: u64 = 1_000_000;
+/// The start of 2026. A later origin keeps the terms low, which matters because a new member with
+/// 0.3.0 raises its term by only 2^20 per message.
+const ORIGIN: Duration = Duration::from_secs(1_767_225_600);
+/// No cluster holds elections at this interval for long.
+const TICK_MILLIS: u64 = 100;
+
+/// Returns the first term at the time `now`, for data in which the highest term is `known`.
+pub(super) fn first_term(known: u64, now: SystemTime) -> u64 {
+    let elapsed = now.duration_since(UNIX_EPOCH + ORIGIN).unwrap_or_default();
+    (GAP + elapsed.as_millis() as u64 / TICK_MILLIS).max(known + 1)
+}
