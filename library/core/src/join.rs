@@ -112,15 +112,26 @@ pub enum JoinRejection {
     /// The only member has a wildcard address.
     #[n(12)]
     WildcardAddress,
+    /// The settings of the only member would bootstrap a second cluster after a loss of its volume.
+    #[n(13)]
+    SoleFounder,
 }
 
 impl JoinRejection {
     /// Returns whether a leader has found that the settings or the membership must change.
     pub fn is_permanent(&self) -> bool {
-        use JoinRejection::{AddressOf, NotListed, OtherAddress, Token, WildcardAddress, Witness};
+        use JoinRejection::{
+            AddressOf, NotListed, OtherAddress, SoleFounder, Token, WildcardAddress, Witness,
+        };
         matches!(
             self,
-            Token | NotListed | AddressOf(_) | OtherAddress(_) | Witness | WildcardAddress
+            Token
+                | NotListed
+                | AddressOf(_)
+                | OtherAddress(_)
+                | Witness
+                | WildcardAddress
+                | SoleFounder
         )
     }
 }
@@ -173,6 +184,11 @@ impl fmt::Display for JoinRejection {
             }
             Self::NotReady => "it is not ready to bootstrap a cluster; see its log",
             Self::InProgress => "the leader has not committed the addition yet",
+            Self::SoleFounder => {
+                "the only member lists just itself in `members`, so it could bootstrap a second \
+                 cluster after losing its volume; restart it with the full list, with `join`, or \
+                 with `idle`, for which `initialize` creates a new cluster"
+            }
             Self::WildcardAddress => "it has a wildcard address; restart it with a reachable one",
         })
     }

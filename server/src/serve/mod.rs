@@ -375,6 +375,8 @@ fn request_timeout(config: &Config) -> Duration {
 fn replica_config(config: &Config) -> ReplicaConfig {
     let mut settings = ReplicaConfig::default();
     settings.stop_on_divergence = true;
+    // As in etcd, a cluster may start with one member.
+    settings.allow_growth_from_one = true;
     settings.self_healing = config.healing.self_healing;
     settings.repairs_per_day = config.healing.repairs_per_day;
     settings.timeout = request_timeout(config);

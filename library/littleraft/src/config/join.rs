@@ -2,7 +2,9 @@
 
 use littleraft_core::{Change, Member, MemberId, Membership, ReplicaId};
 
-use crate::config::addresses::{address_hash, is_same_address, settings_hash, token_hash};
+use crate::config::addresses::{
+    address_hash, is_local, is_same_address, settings_hash, token_hash,
+};
 use crate::error::StartError;
 
 /// The settings with which a replica finds its cluster.
@@ -24,6 +26,8 @@ pub(crate) struct JoinSettings {
     pub cluster: Option<u64>,
     /// Whether the founder's existing state becomes the initial state of the cluster.
     pub imports: bool,
+    /// Whether a sole initial member may admit others, although that risks a second cluster.
+    pub allows_growth_from_one: bool,
     /// The size limit of an initial state that is not imported, in bytes.
     pub max_initial_state_bytes: usize,
 }
@@ -44,6 +48,14 @@ impl JoinSettings {
     pub(crate) fn token_hash(&self) -> Option<u64> {
         let is_omitted = self.mode == JoinMode::Join && self.token.is_empty();
         (!is_omitted).then(|| token_hash(&self.token))
+    }
+
+    /// Returns whether the cluster must not grow, because these settings would bootstrap another
+    /// one after a loss of the volume.
+    pub(crate) fn forbids_growth(&self) -> bool {
+        let is_alone = matches!(&self.members[..], [sole] if !is_local(&sole.address));
+        let may_bootstrap = self.mode == JoinMode::Bootstrap && self.cluster.is_none();
+        is_alone && may_bootstrap && !self.allows_growth_from_one
     }
 
     /// Returns the configured addresses of other hosts.
@@ -89,28 +101,54 @@ impl JoinSettings {
         stored.members.len() == 1 && stored.ids().eq([id]) && self.peers().next().is_none()
     }
 
-    /// Returns the change that records the new address or token of a member that is alone.
+    /// Returns the change that records the new address of a member that is alone.
     pub(crate) fn change_to_record(&self, id: MemberId, stored: &Membership) -> Option<Change> {
         let own = stored.members.first().filter(|_| self.is_alone(id, stored))?;
         let address = if self.address.is_empty() { &own.address } else { &self.address };
-        let token_hash = self.token_hash().unwrap_or(stored.token_hash);
+        let token_hash = stored.token_hash;
         // If the settings are still the initial ones, an operator has set the recorded address.
         let is_unchanged =
             stored.settings_hash == settings_hash(token_hash, &[Member::voter(self.id, address)]);
-        if token_hash == stored.token_hash
-            && (is_unchanged || is_same_address(address, &own.address))
-        {
+        if is_unchanged || is_same_address(address, &own.address) {
             return None;
         }
-        // The cluster must block another bootstrap with the new settings. A restored or recovered
-        // one keeps its hash, because the abandoned cluster would otherwise stop it as a duplicate.
-        let is_initial = stored.settings_hash == settings_hash(stored.token_hash, &stored.members);
-        let hash = if is_initial {
-            settings_hash(token_hash, &self.members)
-        } else {
-            stored.settings_hash
-        };
+        let hash = self.next_settings_hash(token_hash, stored);
         Some(Change::SetSettings(self.id, address.clone(), token_hash, hash))
+    }
+
+    /// Returns whether a member that is alone has a new token. It may then be a copy, which must
+    /// not receive the messages for the original.
+    pub(crate) fn has_new_token(&self, id: MemberId, stored: &Membership) -> bool {
+        self.is_alone(id, stored) && self.has_other_token(stored)
+    }
+
+    fn has_other_token(&self, stored: &Membership) -> bool {
+        self.token_hash().is_some_and(|hash| hash != stored.token_hash)
+    }
+
+    /// Returns the membership with which such a member becomes the new `cluster`.
+    pub(crate) fn separated(&self, stored: &Membership, cluster: u64) -> Membership {
+        let token_hash = token_hash(&self.token);
+        let mut members = stored.members.clone();
+        if !self.address.is_empty() {
+            members[0].address.clone_from(&self.address);
+        }
+        Membership {
+            version: stored.version + 1,
+            members,
+            cluster,
+            token_hash,
+            settings_hash: self.next_settings_hash(token_hash, stored),
+            predecessor: None,
+            ..stored.clone()
+        }
+    }
+
+    /// The cluster must block another bootstrap with the new settings. A restored or recovered one
+    /// keeps its hash, because the abandoned cluster would otherwise stop it as a duplicate.
+    fn next_settings_hash(&self, token_hash: u64, stored: &Membership) -> u64 {
+        let is_initial = stored.settings_hash == settings_hash(stored.token_hash, &stored.members);
+        if is_initial { settings_hash(token_hash, &self.members) } else { stored.settings_hash }
     }
 
     /// Compares the settings with the membership in the data directory `id`, and returns a warning
@@ -126,8 +164,7 @@ impl JoinSettings {
         stored: &Membership,
     ) -> Result<Vec<&'static str>, StartError> {
         let mut warnings = Vec::new();
-        let has_other_token = self.token_hash().is_some_and(|hash| hash != stored.token_hash);
-        if has_other_token && !self.is_alone(id, stored) {
+        if self.has_other_token(stored) && !self.is_alone(id, stored) {
             let own = stored.member(self.id).filter(|_| stored.contains(id));
             if let Some(own) = own.filter(|own| !is_same_address(&own.address, &self.address)) {
                 return Err(StartError::Config(format!(
@@ -141,6 +178,12 @@ impl JoinSettings {
                 "the configured cluster token differs from the cluster's, so this member would not \
                  rejoin after a disk loss; configure the token with which the cluster was \
                  bootstrapped or restored",
+            );
+        }
+        if stored.members.len() > 1 && self.forbids_growth() {
+            warnings.push(
+                "the cluster has grown, but `members` lists only this replica, which could thus \
+                 bootstrap a second cluster after losing its volume; list all members, or use `join`",
             );
         }
         if stored.members.len() == 1 && stored.contains(id) && self.peers().next().is_some() {

@@ -34,10 +34,14 @@ pub struct Config {
     /// lists that replica's id and address, the replica uses [`join`](crate::Builder::join), and
     /// either its token is empty or it has just been added.
     ///
-    /// A member that is alone, in its membership and its settings, records a new token or address.
-    /// Any other refuses to start if its data directory has both another token and another address.
-    /// A new token does not isolate a copy of a data directory from its original.
+    /// A member that is alone, in its membership and its settings, records a new address. With a new
+    /// token, it becomes a separate cluster with a new id. Any other member refuses to start if its
+    /// data directory has both another token and another address.
     pub token: String,
+    /// Whether a replica whose [`members`](crate::Builder::members) list only itself admits members
+    /// over a network. Defaults to `false`, because it would bootstrap a second cluster after
+    /// losing its volume, unless a member reached it within two seconds.
+    pub allow_growth_from_one: bool,
     /// The initial members that are [witnesses](crate::membership::Witness). Use the same value on
     /// all replicas.
     pub witnesses: Vec<ReplicaId>,
@@ -147,6 +151,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             token: String::new(),
+            allow_growth_from_one: false,
             witnesses: Vec::new(),
             cluster_id: None,
             self_healing: true,

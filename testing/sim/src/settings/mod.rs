@@ -67,6 +67,7 @@ impl ClusterSettings {
         // two digest comparisons. A follower that misses a commit notice waits for the next
         // heartbeat.
         config.digest_interval = Some(self.timing.heartbeat * random.pick(&[10, 50, 1_000]));
+        config.allow_growth_from_one = true;
         config.stop_on_divergence = random.chance_permille(500);
         config.retained_entries = Some(random.pick(&[0, 0, 0, 10, 100]));
         config.retained_bytes = Some(random.pick(&[1 << 10, 64 << 20]));

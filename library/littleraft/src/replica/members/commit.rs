@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use littleraft_core::join::JoinRejection;
 use littleraft_core::{
     Change, ChangeError, EntryKind, Instant, LogId, Membership, Proposal, Raft, Rejection,
     ReplicaId, Role,
@@ -29,6 +30,10 @@ pub(crate) async fn change_members(
     change: &MemberChange,
     started_at: Instant,
 ) -> Result<Membership, MembersError> {
+    let adds_member = change.changes.iter().any(|change| matches!(change, Change::Add(_)));
+    if adds_member && core.read(Core::must_stay_alone) {
+        return Err(MembersError::Invalid(JoinRejection::SoleFounder.to_string()));
+    }
     let time = change.timeout - RESPONSE_TIME.min(change.timeout / 8);
     let last_attempt = started_at + time;
     let removed = || core.until(|core| check_own_removal(core, change));

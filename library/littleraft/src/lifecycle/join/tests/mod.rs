@@ -41,6 +41,7 @@ fn settings(id: u64) -> JoinSettings {
         id: ReplicaId(id),
         address: id.to_string(),
         token: "token".into(),
+        allows_growth_from_one: false,
         mode: JoinMode::Bootstrap,
         members: voters(3),
         join_at: Vec::new(),
