@@ -40,8 +40,6 @@ struct Computation {
     /// The unfinished tasks. Each claimed task has the time at which its lease expires.
     tasks: BTreeMap<u64, Option<SystemTime>>,
     results: BTreeMap<u64, u64>,
-    /// The term of the last command.
-    term: u64,
 }
 
 /// Repeating a command is harmless, so callers can retry after any error.
@@ -66,20 +64,13 @@ impl StateMachine for Computation {
     type Response = Option<u64>;
 
     fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {
-        // A new leader restarts all leases, because an outage may have kept workers from reporting.
-        if self.term != context.term {
-            self.term = context.term;
-            self.tasks.values_mut().flatten().for_each(|expiry| *expiry = context.time + LEASE);
-        }
         match command {
             Command::Submit { tasks } if self.tasks.is_empty() && self.results.is_empty() => {
                 self.tasks = (0..tasks).map(|task| (task, None)).collect();
             }
             Command::Submit { .. } => {}
             Command::Claim => {
-                let mut tasks = self.tasks.iter_mut();
-                let (task, expiry) =
-                    tasks.find(|(_, expiry)| expiry.is_none_or(|expiry| expiry <= context.time))?;
+                let (task, expiry) = self.tasks.iter_mut().find(|(_, expiry)| expiry.is_none())?;
                 *expiry = Some(context.time + LEASE);
                 return Some(*task);
             }
@@ -90,6 +81,17 @@ impl StateMachine for Computation {
             }
         }
         None
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        self.tasks.values().flatten().min().copied()
+    }
+
+    /// Makes the tasks whose leases have expired available again.
+    fn on_timer(&mut self, context: &Context) {
+        for expiry in self.tasks.values_mut() {
+            expiry.take_if(|expiry| *expiry <= context.time);
+        }
     }
 }
 

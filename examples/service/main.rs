@@ -54,7 +54,6 @@ struct Registry {
     version: u64,
     services: BTreeMap<String, SocketAddr>,
     deadlines: BTreeMap<String, SystemTime>,
-    term: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,16 +61,6 @@ struct Registry {
 enum Command {
     Register { name: String, address: SocketAddr },
     Remove { name: String },
-}
-
-impl Registry {
-    /// Restarts all leases under a new leader, because an outage may have prevented their renewal.
-    fn restart_leases_in_new_term(&mut self, context: &Context) {
-        if self.term != context.term {
-            self.term = context.term;
-            self.deadlines.values_mut().for_each(|deadline| *deadline = context.time + LEASE);
-        }
-    }
 }
 
 impl StateMachine for Registry {
@@ -85,7 +74,6 @@ impl StateMachine for Registry {
 
     fn on_timer(&mut self, context: &Context) {
         self.version += 1;
-        self.restart_leases_in_new_term(context);
         let deadlines = &mut self.deadlines;
         deadlines.retain(|_, deadline| *deadline > context.time);
         self.services.retain(|name, _| deadlines.contains_key(name));
@@ -93,7 +81,6 @@ impl StateMachine for Registry {
 
     fn apply(&mut self, command: Command, context: &Context) -> bool {
         self.version += 1;
-        self.restart_leases_in_new_term(context);
         match command {
             Command::Register { name, address } => {
                 self.deadlines.insert(name.clone(), context.time + LEASE);

@@ -55,10 +55,9 @@ async fn registration_expires_after_a_failover() {
         let services = |registry: &Registry| registry.services.clone();
         assert!(execute(State(cluster.replica(1)), register(1)).await.is_ok());
         cluster.crash(cluster.leader().await);
-        // The first entry of the new term is the timer, which restarts the lease.
-        sleep(Duration::from_secs(110)).await;
+        sleep(Duration::from_secs(55)).await;
         assert_eq!(cluster.assert_agreement(services).await.len(), 1);
-        sleep(Duration::from_secs(11)).await;
+        sleep(Duration::from_secs(6)).await;
         assert_eq!(cluster.assert_agreement(services).await, BTreeMap::new());
     })
     .await;
@@ -112,7 +111,7 @@ async fn registration_survives_a_restart_with_a_wrong_clock() {
         cluster.restart(leader).unwrap();
 
         sleep(Duration::from_secs(20)).await;
-        assert!(cluster.replica(lagging).status().time > before + Duration::from_secs(3_600));
+        assert!(cluster.replica(lagging).status().time < before + Duration::from_secs(30));
         assert_eq!(cluster.assert_agreement(|registry| registry.services.len()).await, 1);
     })
     .await;

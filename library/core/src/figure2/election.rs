@@ -204,6 +204,7 @@ impl RequestVote {
             sent_at: self.sent_at,
             kind: self.kind,
             vote_granted,
+            time: None,
         })
     }
 }

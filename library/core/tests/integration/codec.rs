@@ -267,6 +267,7 @@ impl Generator {
                 kind: self.vote_kind(),
                 vote_granted: self.flag(),
                 sent_at: Instant::from_nanos(self.number()),
+                time: None,
             }),
             2 => Body::AppendEntries(AppendEntries {
                 header: self.header(),

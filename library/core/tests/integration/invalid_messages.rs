@@ -100,6 +100,7 @@ impl TestReplica {
                         kind: vote.kind,
                         vote_granted: true,
                         sent_at: Instant::ZERO,
+                        time: None,
                     };
                     replica.receive(2, request.term, Body::RequestVoteReply(granted));
                 }
@@ -331,6 +332,7 @@ impl Generator {
                 kind: kinds[self.below(3) as usize],
                 vote_granted: self.below(4) > 0,
                 sent_at: Instant::ZERO,
+                time: None,
             }),
             2 | 3 => {
                 let prev_log = self.position(raft);

@@ -100,6 +100,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
                 kind: vote.kind,
                 vote_granted: true,
                 sent_at: Instant::ZERO,
+                time: None,
             }),
             ..message.clone()
         };

@@ -62,6 +62,7 @@ fn reply_to(raft: &mut Raft, now: Now, request: Message) {
             kind: vote.kind,
             vote_granted: true,
             sent_at: Instant::ZERO,
+            time: None,
         }),
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
             request: append.header,

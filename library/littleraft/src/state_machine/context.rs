@@ -21,10 +21,8 @@ pub struct Context {
     /// monotonic clock. If the leader's wall clock jumps, they converge on it gradually, by at most
     /// 100 ms per second.
     ///
-    /// **Cluster time can jump forward.** If a replica restarts and is elected before it receives
-    /// the time from another leader, it uses its own wall clock, even if that clock is wrong. The
-    /// interval between two entries also includes any outage. In both cases the term changes,
-    /// unless the leader was only paused and not replaced, as in a cluster with one voter.
+    /// The interval between two entries includes any outage, so let
+    /// [`on_timer`](crate::StateMachine::next_deadline) expire a lease, which waits after one.
     ///
     /// **Cluster time is not the date.** After a clock error of one hour is corrected, cluster time
     /// needs ten hours to converge. Don't compare it with timestamps from other sources. If `apply`

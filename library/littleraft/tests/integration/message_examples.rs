@@ -100,6 +100,7 @@ fn elections() -> Vec<Body> {
             sent_at,
             kind,
             vote_granted: kind == VoteKind::PreVote,
+            time: None,
         }));
     }
     bodies

@@ -180,6 +180,7 @@ impl Replica {
                     kind: request.kind,
                     vote_granted: true,
                     sent_at: Instant::ZERO,
+                    time: None,
                 };
                 let mut reply = from(message.to.replica.0, Body::RequestVoteReply(reply));
                 reply.term = message.term;

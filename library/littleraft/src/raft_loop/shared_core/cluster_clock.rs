@@ -20,18 +20,28 @@ const RESOLUTION: u64 = 100;
 /// The cluster time, which advances at the rate of the monotonic clock.
 ///
 /// At startup, a replica initializes the cluster time from its wall clock. Followers adopt the time
-/// in the leader's messages, so that the next leader continues from the same time. If a replica is
-/// elected before it receives such a message, the cluster time can jump to its wall clock.
+/// in the leader's messages, so that the next leader continues from the same time. A replica that is
+/// elected before it receives such a message uses the lowest of its voters' times and its own, so
+/// that one wrong wall clock cannot make the cluster time jump.
 pub(crate) struct ClusterClock {
     /// The cluster time when the host's clocks showed `at`.
     time: ClusterTime,
     at: Clocks,
+    /// The time of the newest entry at startup.
+    newest: ClusterTime,
+    /// Whether the time is that of a leader.
+    is_confirmed: bool,
 }
 
 impl ClusterClock {
     /// Starts at the wall-clock time, or at the time of the newest entry if that is later.
     pub(crate) fn new(now: Clocks, newest: ClusterTime) -> Self {
-        Self { time: to_cluster_time(now.wall).max(newest), at: now }
+        Self { time: to_cluster_time(now.wall).max(newest), at: now, newest, is_confirmed: false }
+    }
+
+    /// Returns the time of the newest entry at startup, if there was one.
+    pub(crate) fn newest_entry(&self) -> Option<ClusterTime> {
+        (self.newest > ClusterTime::ZERO).then_some(self.newest)
     }
 
     /// Advances the clock, and returns the new time.
@@ -62,6 +72,19 @@ impl ClusterClock {
     /// Adopts the leader's time.
     pub(crate) fn follow(&mut self, leader: ClusterTime) {
         self.time = leader;
+        self.confirm();
+    }
+
+    /// Records that the time is that of a leader.
+    pub(crate) fn confirm(&mut self) {
+        self.is_confirmed = true;
+    }
+
+    /// Adopts a voter's time if it is lower than one that only the wall clock supports.
+    pub(crate) fn doubt(&mut self, voter: ClusterTime) {
+        if !self.is_confirmed {
+            self.time = self.time.min(voter.max(self.newest));
+        }
     }
 
     fn log_jump(&self, wall: ClusterTime, elapsed: Duration) {
