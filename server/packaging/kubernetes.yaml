@@ -44,6 +44,8 @@ spec:
   replicas: 3
   # Start all pods at once, because a new cluster needs all initial members, and no member becomes
   # ready without a quorum.
+  # Before Kubernetes 1.37, enable the feature gate MaxUnavailableStatefulSet. Otherwise, a rollout
+  # deletes the highest pod even while another one is down (kubernetes/kubernetes#96218).
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: little-raft}

@@ -45,6 +45,8 @@ spec:
   # A pod's ordinal is its replica ID, which must be nonzero.
   ordinals: {start: 1}
   # A new cluster needs all initial members, and no pod becomes ready without a quorum.
+  # Before Kubernetes 1.37, enable the feature gate MaxUnavailableStatefulSet. Otherwise, a rollout
+  # deletes the highest pod even while another one is down (kubernetes/kubernetes#96218).
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: registry}

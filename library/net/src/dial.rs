@@ -61,21 +61,25 @@ fn greet(
 }
 
 /// Tries each address that the link's address resolves to, and returns the first connection or the
-/// last error.
+/// last error. A refusal takes precedence, because it reveals a crash.
 fn connect(link: &Link, shared: &Shared) -> Result<Arc<Stream>, Failure> {
     let targets = resolve(link, &shared.options)
         .map_err(|error| io::Error::other(format!("cannot resolve {}: {error}", link.address)))?;
-    let mut result = Err(Failure::Io(ErrorKind::AddrNotAvailable.into()));
+    let mut failure = Failure::Io(ErrorKind::AddrNotAvailable.into());
     for target in targets {
-        result = result.or_else(|_| {
-            shared.security.check(target)?;
+        let result = shared.security.check(target).map_err(Failure::from).and_then(|()| {
             connect_to(target, link, shared.options.connect_timeout).map_err(|error| {
                 let text = format!("cannot connect to {target}: {error}");
                 Failure::Io(io::Error::new(error.kind(), text))
             })
         });
+        match (result, &failure) {
+            (Ok(stream), _) => return Ok(stream),
+            (Err(_), Failure::Io(earlier)) if earlier.kind() == ErrorKind::ConnectionRefused => {}
+            (Err(later), _) => failure = later,
+        }
     }
-    result
+    Err(failure)
 }
 
 fn connect_to(target: SocketAddr, link: &Link, timeout: Duration) -> io::Result<Arc<Stream>> {

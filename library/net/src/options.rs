@@ -40,7 +40,9 @@ impl Default for Options {
             // TCP repeats a connection request after one second, and then at growing intervals.
             // Dialing again after two seconds keeps the interval at one second, which limits the
             // delay after a partition, and still allows the round trip of a satellite link.
-            connect_timeout: Duration::from_secs(2),
+            // Windows repeats a refused request, and reports the refusal only after two seconds:
+            // https://daniel.haxx.se/blog/2024/08/14/slow-tcp-connect-on-windows
+            connect_timeout: Duration::from_secs(if cfg!(windows) { 3 } else { 2 }),
             handshake_timeout: Duration::from_secs(5),
             frame_timeout: Duration::from_secs(5),
             stall_timeout: Duration::from_secs(5),

@@ -134,6 +134,18 @@ mod windows {
     }
 }
 
+/// Returns a number that distinguishes a bind mount from its parent, or zero before Linux 5.8.
+#[cfg(target_os = "linux")]
+pub(crate) fn mount_id(path: &std::path::Path) -> u64 {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+    statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).map_or(0, |info| info.stx_mnt_id)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn mount_id(_path: &std::path::Path) -> u64 {
+    0
+}
+
 /// Preallocates a file.
 #[cfg(target_os = "linux")]
 pub(crate) fn reserve(file: &std::fs::File, bytes: u64) -> std::io::Result<()> {
