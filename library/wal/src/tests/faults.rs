@@ -58,6 +58,16 @@ fn failed_write_or_fsync_closes_the_log() {
 }
 
 #[test]
+fn write_that_finds_its_reserved_space_gone_says_to_free_space() {
+    let disk = Arc::new(TestDisk::default());
+    let (mut wal, _) = open(&disk).expect("opens");
+    disk.take_ops();
+    disk.fail_op(1, io::ErrorKind::StorageFull);
+    let error = wal.append(&[&write(1, 1, 1)]).expect_err("fsync should fail");
+    assert!(error.to_string().contains("free up disk space"), "{error}");
+}
+
+#[test]
 fn startup_syncs_data_left_by_a_killed_process() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
