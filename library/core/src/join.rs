@@ -141,7 +141,10 @@ impl core::error::Error for JoinRejection {}
 impl fmt::Display for JoinRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Token => "the cluster has a different token; check the addresses, and set its `Config::token`",
+            Self::Token => {
+                "the cluster has a different token; check the addresses, and set its \
+                 `Config::token`"
+            }
             Self::NotListed => {
                 "the cluster does not list this replica id; add it, or start it with `join`"
             }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use littleraft_core::Message;
 use littleraft_core::join::JoinRequest;
 use littleraft_core::message::Body;
-use littleraft_net::Options;
+use littleraft_net::{Options, Security};
 use littleraft_test_support::until;
 use parking_lot::Mutex;
 
@@ -136,4 +136,17 @@ fn name_beyond_loopback_is_not_dialed_without_tls() {
     let endpoint = start(listen_with(options));
     endpoint.send("elsewhere:1", read(1, 2, 1));
     endpoint.wait_unreachable("without a secret, anyone on the network of 0.0.0.0:1", 1);
+}
+
+/// TCP cannot connect to a multicast address, so nothing leaves this host.
+#[test]
+fn unusable_address_of_a_name_does_not_hide_a_crash() {
+    let security = Security { tls: None, allows_unauthenticated: true };
+    let dialer = start(listen_with(Options { resolve, ..Options::default() }).secured_by(security));
+    let peer = start(listen());
+    publish("crashing:1", &[&peer.address, "224.0.0.1:1"]);
+    dialer.send("crashing:1", read(1, 2, 1));
+    peer.recorder.wait_messages(1);
+    drop(peer);
+    dialer.recorder.wait("the crash", |record| record.crashed.first().cloned());
 }

@@ -31,7 +31,8 @@ pub enum SnapshotCommand {
 /// The arguments of `snapshot save`.
 #[derive(Args, Clone, Debug)]
 pub struct SaveArgs {
-    /// Backup file to create.
+    /// Backup file to create. Unless an existing file is a backup with at most the same revision,
+    /// it is renamed to FILE.kept-N
     file: PathBuf,
     /// Backup file format. little-raft can restore both formats
     #[arg(long, value_enum, default_value_t)]

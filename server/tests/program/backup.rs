@@ -201,6 +201,18 @@ fn save_backup_and_kill() -> (Server, TempDir, String) {
     (one, dir, file)
 }
 
+#[test]
+fn backup_of_an_empty_cluster_does_not_replace_a_newer_one() {
+    let (_old, _dir, file) = save_backup_and_kill();
+    let good = fs::read(&file).unwrap();
+    let empty = Server::single();
+    for _ in 0..2 {
+        retry(&empty.client_url, &["snapshot", "save", &file]);
+    }
+    assert!(fs::read(format!("{file}.kept-1")).unwrap() == good);
+    assert!(!Path::new(&format!("{file}.kept-2")).exists());
+}
+
 /// The server must reject a data directory left by an interrupted restore, and retrying the restore
 /// must succeed.
 #[test]

@@ -119,8 +119,8 @@ enum ClusterCommand {
     FinishUpgrade(ClusterArgs),
     /// Save the state in a file, including all writes that were acknowledged before
     Backup {
-        /// File to create. It replaces an earlier backup of the same cluster. Any other file is renamed
-        /// to FILE.kept-N
+        /// File to create. It replaces an earlier backup of the same cluster. Any other file is
+        /// renamed to FILE.kept-N
         file: PathBuf,
         /// The cluster.
         #[command(flatten)]

@@ -1,7 +1,8 @@
 //! The first term of a cluster that succeeds another.
 //!
-//! Applications use terms as fencing tokens, so it must exceed every term of the old cluster, and of
-//! any earlier restore of the same backup. Those terms are unknown, so the clock supplies a bound.
+//! Applications use terms as fencing tokens, so it must exceed every term of the old cluster, and
+//! of any earlier restore of the same backup. Those terms are unknown, so the clock supplies a
+//! bound.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -65,6 +65,24 @@ fn backup_of_a_lagging_follower_includes_acknowledged_writes() {
 }
 
 #[test]
+fn only_an_earlier_backup_of_the_same_cluster_is_replaced() {
+    let hosts = Hosts::new();
+    let read = |name| fs::read(hosts.path(name)).unwrap();
+    fs::write(hosts.path("file"), "mine").unwrap();
+    let [node] = hosts.cluster::<Store, 1>();
+    hosts.run_at(&node, "backup file").text();
+    node.add(1);
+    hosts.run_at(&node, "backup file").text();
+    let good = read("file");
+    drop(node);
+    hosts.wipe(1);
+
+    let [empty] = hosts.cluster::<Store, 1>();
+    assert_contains(&hosts.run_at(&empty, "backup file").stderr(), "file.kept-2");
+    assert_eq!([read("file.kept-1"), read("file.kept-2")], [b"mine".to_vec(), good]);
+}
+
+#[test]
 fn failed_backup_leaves_the_earlier_file_intact() {
     let hosts = Hosts::new();
     let [node] = hosts.cluster::<Store, 1>();

@@ -42,11 +42,12 @@ fn start_diary(hosts: &Hosts) -> Node<Diary> {
     Node { replica: hosts.initial(1, 1).start(Diary::default).unwrap(), endpoint: String::new() }
 }
 
-/// Checks that the commands have their original indexes and times, and that the pending timer
-/// fires once.
+/// Checks that the commands have their original indexes and times, and that the timer is
+/// still pending, as it is for a minute after an outage, or has fired once.
 fn assert_has_diary(node: &Node<Diary>, diary: &Diary) {
-    let actual = wait(node.read_when(|diary| diary.deadline.is_none().then(|| diary.clone())));
-    assert_eq!(actual, Diary { deadline: None, timers: diary.timers + 1, ..diary.clone() });
+    let actual = wait(node.read(Diary::clone));
+    let fired = Diary { deadline: None, timers: diary.timers + 1, ..diary.clone() };
+    assert!([diary, &fired].contains(&&actual), "{actual:?}");
     assert_eq!(node.status().repair, None);
 }
 

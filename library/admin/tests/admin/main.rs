@@ -16,5 +16,6 @@ mod read_replicas;
 mod releases;
 mod restore;
 mod shutdown;
+mod successors;
 mod tls;
 mod upgrade;

@@ -202,6 +202,7 @@ impl Generator {
                 cluster: self.number(),
                 settings_hash: self.number(),
                 state_machine_version: self.maybe(|values| values.number() as u32),
+                predecessor: self.maybe(Self::number),
                 min_release: self.maybe(|values| (values.number() as u32, values.number() as u32)),
             },
             terms: self.list(Self::position),

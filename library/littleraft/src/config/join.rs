@@ -183,7 +183,8 @@ impl JoinSettings {
         if stored.members.len() > 1 && self.forbids_growth() {
             warnings.push(
                 "the cluster has grown, but `members` lists only this replica, which could thus \
-                 bootstrap a second cluster after losing its volume; list all members, or use `join`",
+                 bootstrap a second cluster after losing its volume; list all members, or use \
+                 `join`",
             );
         }
         if stored.members.len() == 1 && stored.contains(id) && self.peers().next().is_some() {

@@ -34,9 +34,9 @@ pub struct Config {
     /// lists that replica's id and address, the replica uses [`join`](crate::Builder::join), and
     /// either its token is empty or it has just been added.
     ///
-    /// A member that is alone, in its membership and its settings, records a new address. With a new
-    /// token, it becomes a separate cluster with a new id. Any other member refuses to start if its
-    /// data directory has both another token and another address.
+    /// A member that is alone, in its membership and its settings, records a new address. With a
+    /// new token, it becomes a separate cluster with a new id. Any other member refuses to start if
+    /// its data directory has both another token and another address.
     pub token: String,
     /// Whether a replica whose [`members`](crate::Builder::members) list only itself admits members
     /// over a network. Defaults to `false`, because it would bootstrap a second cluster after

@@ -108,9 +108,9 @@ pub enum FatalCause {
     },
     /// The cluster from which this one was restored or recovered still has a leader.
     #[error(
-        "this cluster was restored or recovered, but replica {peer} of the cluster that it replaces \
-         is still working; decide which of the two to keep, stop all replicas of the other, and \
-         move their data aside"
+        "this cluster was restored or recovered, but replica {peer} of the cluster that it \
+         replaces is still working; decide which of the two to keep, stop all replicas of the \
+         other, and move their data aside"
     )]
     PredecessorRunning {
         /// A member of the old cluster.

@@ -88,8 +88,12 @@ impl SnapshotFiles {
     }
 
     pub(crate) fn verify(&self, position: LogId) -> Result<(), StorageError> {
-        io::copy(&mut self.open(position)?, &mut io::sink())?;
-        Ok(())
+        match io::copy(&mut self.open(position)?, &mut io::sink()) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                Err(StorageError::Corrupt(error.to_string().into()))
+            }
+            copied => Ok(copied.map(drop)?),
+        }
     }
 
     /// Returns the size of a snapshot in bytes, or zero if it cannot be opened.

@@ -164,7 +164,7 @@ impl Stager for UnusedStager {
 #[test]
 fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
     let mut env = WorkerEnv::new();
-    env.storage.enter(1, &initial_snapshot_meta(1, 3)).unwrap();
+    env.storage.enter(1, 0, &initial_snapshot_meta(1, 3)).unwrap();
     let queue =
         env.spawn_applier(Store { stager: Some(Arc::new(UnusedStager)), ..Store::default() });
     install(&env, &queue, snapshot_at(5, 1));
@@ -182,7 +182,7 @@ fn log_reset_at_startup_keeps_the_vote_of_the_current_term() {
     let vote = Some(MemberId::new(2, 2));
     for (snapshot_term, expected) in [(1, (2, vote)), (2, (2, vote)), (3, (3, None))] {
         let mut env = WorkerEnv::new();
-        env.storage.enter(1, &initial_snapshot_meta(1, 3)).unwrap();
+        env.storage.enter(1, 0, &initial_snapshot_meta(1, 3)).unwrap();
         let hard_state = HardState { current_term: 2, voted_for: vote, ..HardState::default() };
         env.storage.append(&Write { id: 1, hard_state, base: None, entries: [].into() }).unwrap();
         env.save_snapshot(&snapshot_at(5, snapshot_term), Vec::new());

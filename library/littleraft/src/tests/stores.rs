@@ -13,7 +13,7 @@ fn start(
     cluster: u64,
     machine: &mut impl RawStateMachine,
 ) -> Result<(), StartError> {
-    storage.enter(cluster, &initial_snapshot_meta(cluster, 3))?;
+    storage.enter(cluster, 0, &initial_snapshot_meta(cluster, 3))?;
     reconcile(machine, storage).map(drop)
 }
 

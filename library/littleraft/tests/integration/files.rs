@@ -4,7 +4,7 @@ use std::fs;
 
 use littleraft::error::StartError;
 
-use crate::common::hosts::{Hosts, await_healthy};
+use crate::common::hosts::{Hosts, await_healthy, await_status};
 use crate::common::store::Mode;
 use crate::common::{overwrite, stop, wait};
 
@@ -36,6 +36,27 @@ fn files_of_the_application_survive_a_repair() {
     for path in paths {
         assert!(path.exists(), "{}", path.display());
     }
+}
+
+#[test]
+fn chosen_state_directory_is_never_deleted() {
+    let hosts = Hosts::new();
+    let dir = |id| hosts.volume(5).join(format!("app-{id}"));
+    let start =
+        |id| hosts.try_start_store(hosts.initial(id, 3).state_dir(dir(id)), Mode::PerCommand);
+    let others = [1, 2].map(|id| hosts.start_store(hosts.initial(id, 3)));
+    let third = start(3).unwrap();
+    wait(third.propose(1)).unwrap();
+    stop([third]);
+    fs::write(dir(3).join("contract.pdf"), "mine").unwrap();
+    hosts.wipe(3);
+    let third = start(3).unwrap();
+    await_status(&third, |status| {
+        status.repair.as_ref().is_some_and(|repair| repair.finished_at.is_some())
+    });
+    stop(others.into_iter().chain([third]));
+    let mut dirs = fs::read_dir(hosts.volume(5)).unwrap();
+    assert!(dirs.any(|dir| dir.unwrap().path().join("contract.pdf").exists()));
 }
 
 #[test]

@@ -72,6 +72,7 @@ fn base() -> SnapshotMeta {
             settings_hash: 34,
             min_release: Some((150, 151)),
             state_machine_version: None,
+            predecessor: None,
         },
         terms: vec![LogId::new(1, 2), LogId::new(5, 9)],
     }

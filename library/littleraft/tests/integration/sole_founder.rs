@@ -7,11 +7,12 @@ use littleraft::membership::MemberChange;
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands, remove,
 };
-use crate::common::{Journal, stop, stop_failure, until_some, wait};
+use crate::common::{Journal, stop, stop_failure, test_config, until_some, wait};
 
 /// Grows a cluster from one member to three, and stops it.
 fn grow_and_stop(hosts: &Hosts) {
-    let first = hosts.start(hosts.initial(1, 1));
+    let config = test_config(|config| config.allow_growth_from_one = true);
+    let first = hosts.start(hosts.initial(1, 1).config(config));
     assert_eq!(wait(first.propose(FIRST.into())), Ok(1));
     let others = start_others(hosts);
     // The second round includes any member that was added during the first one.
@@ -27,6 +28,29 @@ fn grow_and_stop(hosts: &Hosts) {
 
 fn start_others(hosts: &Hosts) -> [Replica<Journal>; 2] {
     [2, 3].map(|id| hosts.start(hosts.joining(id, 1)))
+}
+
+#[test]
+fn sole_founder_admits_nobody_over_a_network_until_its_settings_change() {
+    let hosts = Hosts::remote();
+    let first = hosts.start(hosts.initial(1, 1));
+    await_voters(&first);
+    let change = MemberChange::new().add_learner(2, hosts.address(2));
+    let added = wait(first.change_members(change)).unwrap_err().to_string();
+    let joined = hosts.try_start(hosts.joining(2, 1)).unwrap_err().to_string();
+    for error in [added, joined] {
+        assert!(
+            ["full list", "`join`", "`idle`"].iter().all(|part| error.contains(part)),
+            "{error}"
+        );
+    }
+    stop([first]);
+    let first = hosts.start(hosts.initial(1, 3));
+    await_voters(&hosts.start(hosts.joining(2, 1)));
+
+    stop([first]);
+    let _first = hosts.start(hosts.initial(1, 1));
+    hosts.await_report(1, "the cluster has grown");
 }
 
 #[test]

@@ -1,16 +1,19 @@
 //! A member that is alone, and restarts with another address and another token.
 
+use std::time::Duration;
+
 use littleraft::error::StartError;
 use littleraft::internal::{FatalCause, JoinCause};
 use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
 use littleraft_core::join::JoinRejection;
+use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, await_stop, commands, propose,
     remove, with_token,
 };
-use crate::common::{Journal, stop, wait};
+use crate::common::{Journal, stop, test_config, time, wait};
 
 /// The host to which the first member moves.
 const NEW_HOST: u64 = 4;
@@ -26,7 +29,10 @@ fn start_alone(hosts: &Hosts) -> Replica<Journal> {
 /// Returns the new settings of replica `id`, which has the volume of host 1.
 fn moved(hosts: &Hosts, id: u64) -> Builder<Journal> {
     let builder = hosts.builder_on(NEW_HOST, id).members([(id, hosts.address(NEW_HOST))]);
-    with_token(builder.data_dir(hosts.data(1)), NEW_TOKEN)
+    builder.data_dir(hosts.data(1)).config(test_config(|config| {
+        config.token = NEW_TOKEN.into();
+        config.allow_growth_from_one = true;
+    }))
 }
 
 fn start_others(hosts: &Hosts) -> [Replica<Journal>; 2] {
@@ -66,6 +72,24 @@ fn moved_member_grows_restarts_and_replaces_its_disk() {
 }
 
 /// An application may derive the id from the address, as the etcd-compatible server does.
+#[test]
+fn copy_with_a_new_token_is_a_separate_cluster() {
+    let hosts = Hosts::new();
+    stop([start_alone(&hosts)]);
+    copy_dir(&hosts.volume(1), &hosts.volume(5));
+    let first = hosts.start(hosts.initial(1, 1));
+    let others = [2, 3].map(|id| hosts.start(hosts.joining(id, 1)));
+    others.iter().for_each(await_healthy);
+    stop([first]);
+    propose(&others[0], "private");
+
+    let copy = hosts.start(with_token(hosts.initial(1, 1).data_dir(hosts.data(5)), "staging"));
+    time::sleep(Duration::from_secs(10));
+    assert_eq!(commands(&copy), [FIRST]);
+    assert_ne!(copy.status().cluster_id, others[0].status().cluster_id);
+    others.iter().for_each(|other| propose(other, "still running"));
+}
+
 #[test]
 fn wiped_member_with_another_id_does_not_bootstrap_again() {
     let hosts = Hosts::remote();
@@ -166,7 +190,13 @@ fn return_to_the_initial_token_is_recorded() {
 }
 
 fn with_wildcard(hosts: &Hosts) -> Builder<Journal> {
-    hosts.builder(1).address("0.0.0.0:1").members([(1, "0.0.0.0:1")]).listen(hosts.address(1))
+    let config = test_config(|config| config.allow_growth_from_one = true);
+    hosts
+        .builder(1)
+        .config(config)
+        .address("0.0.0.0:1")
+        .members([(1, "0.0.0.0:1")])
+        .listen(hosts.address(1))
 }
 
 #[test]

@@ -136,7 +136,10 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     until_some("a write", || wait(first.propose(0)).ok());
     assert_eq!((view.total, total(&second)), (100, 100));
     assert!(state_dir.join("record").exists());
-    until("the old state to be deleted", || fs::read_dir(elsewhere.path()).unwrap().count() == 1);
+    until("the repair", || {
+        second.status().repair.is_some_and(|repair| repair.finished_at.is_some())
+    });
+    assert_eq!(fs::read_dir(elsewhere.path()).unwrap().count(), 2, "the old state should be kept");
     stop([first, second]);
 }
 

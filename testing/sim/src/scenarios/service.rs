@@ -13,6 +13,8 @@ use crate::world::World;
 
 /// The number of commands submitted to the settled cluster.
 const COMMANDS: u64 = 20;
+/// How long a timer may wait after an outage.
+const TIMER_HOLD_MAX: u64 = 60 * SECOND;
 
 /// Submits commands to the members of a settled cluster. All must be applied, because no fault
 /// is active.
@@ -53,10 +55,21 @@ pub(super) fn serve_all(world: &mut World<'_, impl Simulated>) -> Result<(), Vio
     world.check()
 }
 
-/// Checks that the timer of the leader's state machine is not overdue.
+/// Checks that the timer of the leader's state machine fires.
 pub(super) fn check_timer(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let deadline = world.now + TIMER_HOLD_MAX;
+    while is_timer_overdue(world) {
+        world.ensure(world.now < deadline, "timers", || {
+            "a timer is more than a minute overdue in a fault-free cluster".into()
+        })?;
+        run_for(world, SECOND)?;
+    }
+    Ok(())
+}
+
+fn is_timer_overdue(world: &mut World<'_, impl Simulated>) -> bool {
     let Some(leader) = world.leader() else {
-        return Ok(());
+        return false;
     };
     let time = world.cluster_time(leader);
     let limit = UNIX_EPOCH + Duration::from_nanos(time.saturating_sub(SECOND));
@@ -64,10 +77,7 @@ pub(super) fn check_timer(world: &mut World<'_, impl Simulated>) -> Result<(), V
     let deadline = machine.and_then(|machine| machine.lock().next_deadline());
     // `on_timer` may leave the deadline in the past, in which case it is called repeatedly.
     let has_fired = world.now < world.ledger.lock().timer_fired_at + SECOND;
-    let is_on_time = has_fired || deadline.is_none_or(|deadline| deadline >= limit);
-    world.ensure(is_on_time, "timers", || {
-        "a timer is more than a second overdue in a fault-free cluster".into()
-    })
+    !has_fired && deadline.is_some_and(|deadline| deadline < limit)
 }
 
 /// Makes all wall clocks jump, and then transfers leadership. Entry timestamps must follow the

@@ -157,11 +157,16 @@ impl<M: Simulated> World<'_, M> {
 }
 
 fn is_caused_by_peer(reason: &StopReason) -> bool {
-    use FatalCause::{ClusterConflict, ClusterLostEntries, Replaced};
+    use FatalCause::{ClusterConflict, ClusterLostEntries, PredecessorRunning, Replaced};
     *reason == StopReason::Removed
         || matches!(
             reason.fatal_cause(),
-            Some(Replaced | ClusterConflict { .. } | ClusterLostEntries { .. })
+            Some(
+                Replaced
+                    | ClusterConflict { .. }
+                    | ClusterLostEntries { .. }
+                    | PredecessorRunning { .. }
+            )
         )
 }
 

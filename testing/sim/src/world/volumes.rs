@@ -243,7 +243,8 @@ impl<M: Simulated> World<'_, M> {
             Some(FatalCause::ForeignState) if volume.is_foreign => {
                 "foreign state rejected at startup"
             }
-            // Without its snapshot, a restored state has no position, like the application's own data.
+            // Without its snapshot, a restored state has no position, like the application's own
+            // data.
             Some(FatalCause::ExistingState) if stores_restores && volume.is_corrupt => {
                 volume.needs_operator = true;
                 "uncommitted restore without its snapshot rejected"
@@ -263,6 +264,14 @@ impl<M: Simulated> World<'_, M> {
             {
                 "duplicate cluster refused to restart"
             }
+            Some(FatalCause::Blocked { reason, marker })
+                if matches!(**reason, FatalCause::PredecessorRunning { .. }) =>
+            {
+                self.log_event(format!("the operator unblocks {id}"));
+                self.hosts[&id].disk.delete(marker);
+                self.restart_later(id);
+                return true;
+            }
             _ => return false,
         };
         self.reach(point);
@@ -278,6 +287,11 @@ impl<M: Simulated> World<'_, M> {
         if *reason == FatalCause::Replaced.into() {
             self.reach("replaced directory stopped");
             self.request_wipe(id);
+        } else if let Some(FatalCause::PredecessorRunning { peer }) = reason.fatal_cause()
+            && self.volume(peer.0).is_foreign
+        {
+            self.request_wipe(peer.0);
+            self.restart_later(id);
         } else if is_conflict && !self.volume(id).is_foreign && !self.has_quorum_of_disks(None) {
             // If the wiped majority has joined a duplicate cluster, the original one may stop.
             self.request_wipe(id);

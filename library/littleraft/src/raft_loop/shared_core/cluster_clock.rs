@@ -20,9 +20,9 @@ const RESOLUTION: u64 = 100;
 /// The cluster time, which advances at the rate of the monotonic clock.
 ///
 /// At startup, a replica initializes the cluster time from its wall clock. Followers adopt the time
-/// in the leader's messages, so that the next leader continues from the same time. A replica that is
-/// elected before it receives such a message uses the lowest of its voters' times and its own, so
-/// that one wrong wall clock cannot make the cluster time jump.
+/// in the leader's messages, so that the next leader continues from the same time. A replica that
+/// is elected before it receives such a message uses the lowest of its voters' times and its own,
+/// so that one wrong wall clock cannot make the cluster time jump.
 pub(crate) struct ClusterClock {
     /// The cluster time when the host's clocks showed `at`.
     time: ClusterTime,

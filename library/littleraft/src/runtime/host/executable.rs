@@ -9,7 +9,9 @@ use crc32c::Crc32cWriter;
 /// Returns the size and the checksum of the executable, which is read once per process.
 pub(super) fn executable_id() -> Option<u64> {
     static ID: LazyLock<Option<u64>> = LazyLock::new(|| {
-        let warn = |error: &io::Error| tracing::warn!(%error, "cannot read the executable, so a divergence is only reported");
+        let warn = |error: &io::Error| {
+            tracing::warn!(%error, "cannot read the executable, so a divergence is only reported");
+        };
         read().inspect_err(warn).ok()
     });
     *ID

@@ -105,7 +105,8 @@ impl Comparisons {
         }
     }
 
-    /// Returns whether the state has diverged under this executable, so that no more entries are applied.
+    /// Returns whether the state has diverged under this executable, so that no more entries are
+    /// applied.
     pub(super) fn is_paused(&self) -> bool {
         self.divergence.is_some_and(|found| !found.has_new_build)
     }

@@ -1,0 +1,104 @@
+//! A restored or recovered cluster never runs beside the old one, and never repeats its terms.
+
+use littleraft::Builder;
+use littleraft_test_support::until_some;
+
+use crate::fixture::machines::Counter;
+use crate::fixture::{Hosts, Node, assert_contains, settle, wait};
+use crate::restore::restore;
+
+fn back_up(hosts: &Hosts) -> [Node<Counter>; 3] {
+    let nodes = hosts.cluster::<Counter, 3>();
+    nodes[0].add(1);
+    hosts.run_at(&nodes[0], "backup file").text();
+    nodes
+}
+
+/// Replaces the data of member `id` with the backup, and starts it.
+fn start_restored(hosts: &Hosts, id: u64, count: u64) -> Node<Counter> {
+    hosts.wipe(id);
+    hosts.run(&restore(id, count)).text();
+    Node::start(full_list(hosts, id))
+}
+
+fn full_list(hosts: &Hosts, id: u64) -> Builder<Counter> {
+    hosts.initial(id, 3)
+}
+
+fn await_blocked(node: &Node<Counter>) {
+    node.await_status(|status| {
+        assert!(status.leader.is_none() && status.stopped.is_none(), "{status:?}");
+        status.joining.as_ref().is_some_and(|cause| cause.to_string().contains("still working"))
+    });
+}
+
+fn term(node: &Node<Counter>) -> u64 {
+    node.add(0);
+    node.status().term
+}
+
+#[test]
+fn restored_member_waits_for_the_old_majority_but_not_for_a_straggler() {
+    let hosts = Hosts::new();
+    let [first, second, _straggler] = back_up(&hosts);
+    drop(first);
+    second.add(100);
+    let first = start_restored(&hosts, 1, 1);
+    await_blocked(&first);
+    drop(second);
+    assert_eq!(first.total(), 1);
+}
+
+#[test]
+fn repeated_restore_is_not_undone_by_the_first_one() {
+    let hosts = Hosts::new();
+    drop(back_up(&hosts));
+    let [first, second, third] = [1, 2, 3].map(|id| start_restored(&hosts, id, 3));
+    settle([&first, &second, &third]);
+    drop(first);
+    second.add(100);
+    let first = start_restored(&hosts, 1, 3);
+    await_blocked(&first);
+
+    drop([second, third]);
+    let _others = [2, 3].map(|id| start_restored(&hosts, id, 3));
+    assert_eq!(first.total(), 1);
+}
+
+#[test]
+fn recovered_member_stops_if_the_old_majority_returns() {
+    let hosts = Hosts::new();
+    drop(back_up(&hosts));
+    hosts.run("recover --data-dir 1/data --accept-data-loss").text();
+    let first = Node::start(full_list(&hosts, 1));
+    let _straggler = Node::start(full_list(&hosts, 2));
+    first.add(1);
+    let _third = Node::start(full_list(&hosts, 3));
+    let reason = until_some("the recovered member stops", || first.status().stopped);
+    assert_contains(&reason.to_string(), "is still working");
+    drop(first);
+    let error = full_list(&hosts, 1).start(Counter::default).unwrap_err();
+    assert_contains(&error.to_string(), "is still working");
+}
+
+#[test]
+fn term_rises_with_each_restore_and_recovery() {
+    let hosts = Hosts::new();
+    let nodes = back_up(&hosts);
+    for node in [&nodes[1], &nodes[2], &nodes[1], &nodes[0]] {
+        until_some("a transfer", || node.transfer_leadership(Some(node.id())).wait().ok());
+    }
+    let mut terms = vec![term(&nodes[0])];
+    drop(nodes);
+    hosts.run("recover --data-dir 1/data --accept-data-loss").text();
+    terms.push(term(&Node::start(full_list(&hosts, 1))));
+    for _ in 0..2 {
+        hosts.wipe(2);
+        // The second member starts empty, so it must reach the high term at once.
+        let first = start_restored(&hosts, 1, 2);
+        let second = Node::start(hosts.initial(2, 2));
+        wait(first.started());
+        terms.push(term(&second));
+        assert!(terms.is_sorted_by(|earlier, later| earlier < later), "{terms:?}");
+    }
+}

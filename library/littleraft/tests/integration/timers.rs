@@ -1,0 +1,107 @@
+//! A lease that `on_timer` expires has one holder, whatever happens to the cluster and its clocks.
+
+use std::time::{Duration, SystemTime};
+
+use littleraft::{Context, StateMachine};
+use littleraft_testing::{App, Test, TestCluster};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The deadline of the lease, if it is held.
+#[derive(Default, Serialize, Deserialize)]
+struct Lock(Option<SystemTime>);
+
+impl StateMachine for Lock {
+    /// Acquires the lease for this many seconds.
+    type Command = u32;
+    type Response = ();
+
+    fn apply(&mut self, seconds: u32, context: &Context) {
+        self.0 = Some(context.time + seconds * SECOND);
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        self.0
+    }
+
+    fn on_timer(&mut self, _: &Context) {
+        self.0 = None;
+    }
+}
+
+fn test() -> Test<Lock> {
+    Test::new(App::new(Lock::default)).seeds(1..=5).time_limit(3_600 * SECOND)
+}
+
+/// Returns the whole seconds until the lease expires.
+async fn remaining(cluster: &TestCluster<Lock>) -> u64 {
+    let start = Instant::now();
+    cluster.any().await.read_when(|lock| lock.0.is_none().then_some(())).await.unwrap();
+    start.elapsed().as_secs()
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_waits_as_long_as_the_outage_but_at_most_a_minute() {
+    for (outage, expected) in [(20, 19..=23), (600, 59..=62)] {
+        let check = async |cluster: TestCluster<Lock>| {
+            cluster.replica(1).propose(10).await.unwrap();
+            [2, 3].into_iter().for_each(|id| cluster.crash(id));
+            sleep(outage * SECOND).await;
+            [2, 3].into_iter().for_each(|id| cluster.restart(id).unwrap());
+            // The next leader must continue the wait.
+            let leader = cluster.leader().await;
+            cluster.replica(leader).transfer_leadership(None).await.unwrap();
+            let remaining = remaining(&cluster).await;
+            assert!(expected.contains(&remaining), "{remaining} s");
+        };
+        test().run(check).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_waits_after_a_pause_of_a_sole_voter() {
+    let test = test().replicas(1);
+    test.run(async |cluster| {
+        cluster.replica(1).propose(10).await.unwrap();
+        cluster.pause(1);
+        sleep(30 * SECOND).await;
+        cluster.resume(1);
+        assert!(remaining(&cluster).await >= 19);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_wrong_clock_does_not_expire_a_lease_at_a_restart() {
+    let test = test().seeds(1..=10);
+    test.run(async |cluster| {
+        cluster.replica(1).propose(600).await.unwrap();
+        sleep(SECOND).await;
+        cluster.ids().into_iter().for_each(|id| cluster.crash(id));
+        cluster.shift_clock(1, 3_600);
+        cluster.ids().into_iter().for_each(|id| cluster.restart(id).unwrap());
+        // A leader's time gains at most 10% on its way to a wrong clock.
+        assert!((540..=600).contains(&remaining(&cluster).await));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_fires_under_frequent_transfers_and_restarts_of_followers() {
+    let test = test();
+    test.run(async |cluster| {
+        cluster.replica(1).propose(10).await.unwrap();
+        for _ in 0..24 {
+            let leader = cluster.leader().await;
+            let next = leader % 3 + 1;
+            cluster.restart(next).unwrap();
+            sleep(SECOND / 4).await;
+            drop(cluster.replica(leader).transfer_leadership(Some(next.into())).await);
+            sleep(SECOND / 4).await;
+        }
+        assert_eq!(remaining(&cluster).await, 0);
+    })
+    .await;
+}
