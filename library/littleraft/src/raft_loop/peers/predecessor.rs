@@ -8,13 +8,13 @@ use super::Peers;
 use crate::error::FatalCause;
 
 impl Peers {
-    /// Pings a member of the old cluster that claims to have a leader. Its own ping may have been
-    /// delayed since before the recovery, so only a reply is proof.
+    /// Pings a member of the old cluster that claims to have a leader. That ping, or the leader's
+    /// last message, may have been delayed since before the recovery, so it is no proof.
     pub(super) fn probe_predecessor(&mut self, raft: &Raft, message: &Message, ping: &Ping) {
         if raft.membership().predecessor != Some(message.cluster) || !ping.is_caught_up {
             return;
         }
-        self.probed = Some((message.cluster, message.from));
+        self.has_probed = true;
         let probe = Ping {
             source: ping.target.clone(),
             target: ping.source.clone(),
@@ -24,9 +24,16 @@ impl Peers {
         self.network.send(&ping.source, raft.message(message.from, Body::Ping(probe.into())));
     }
 
-    /// Fails if `reply` confirms that the old cluster has a leader.
-    pub(super) fn check_predecessor(&self, reply: &Message, ping: &Ping) -> Result<(), FatalCause> {
-        if self.probed == Some((reply.cluster, reply.from)) && ping.is_caught_up {
+    /// Fails if `reply` answers a ping of this cluster, and comes from the leader of the old one.
+    pub(super) fn check_predecessor(
+        &self,
+        raft: &Raft,
+        reply: &Message,
+        ping: &Ping,
+    ) -> Result<(), FatalCause> {
+        let own = raft.membership();
+        let is_fresh = self.has_probed && ping.settings_hash == own.settings_hash;
+        if is_fresh && own.predecessor == Some(reply.cluster) && ping.is_caught_up {
             return Err(FatalCause::PredecessorRunning { peer: reply.from.replica });
         }
         Ok(())
