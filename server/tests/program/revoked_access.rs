@@ -122,6 +122,7 @@ fn join_needs_member_add_only_with_authentication() {
     let root = block_on(async { prepare(&server.channel().await).await.0 });
     let peer = free_url();
     let mut third = Server::joining_with("three", &peer, &contact, &flags);
+    until("the rejected member to exit", || third.exit_status().is_some());
     assert!(!third.wait().success());
     assert!(third.logged().contains("run `member add`"), "{}", third.logged());
     block_on(async {
