@@ -116,7 +116,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     let new = cluster_id(&restored);
     servers[0].restart();
     until("the restored server to be rejected", || {
-        servers[0].logged().contains("it belongs to another cluster")
+        servers[0].logged().contains("the cluster that it replaces is still working")
     });
     let others = urls[1..].join(",");
     retry(&others, &["put", "key0", "of the old"]);
