@@ -88,3 +88,28 @@ fn snapshot_that_is_corrupted_before_its_installation_is_repaired() {
     wait(third.propose("repaired".into())).unwrap();
     assert_eq!(commands(&third), commands(&first));
 }
+
+#[tokio::test(start_paused = true)]
+async fn large_commands_are_pipelined_again_after_a_slow_period() {
+    let test = Test::new(App::new(Journal::default)).production_retention();
+    test.run(async |cluster| {
+        let leader = cluster.leader().await;
+        let import = async |bandwidth| {
+            for to in (1..=3).filter(|to| *to != leader) {
+                cluster.limit_bandwidth(leader, to, bandwidth);
+            }
+            let patient = ProposeOptions::new().timeout(600 * SECOND);
+            let write =
+                |_| cluster.replica(leader).propose_with("x".repeat(600_000).into(), patient);
+            let start = Instant::now();
+            (0..12).map(write).collect::<Vec<_>>().pop().unwrap().await.unwrap();
+            start.elapsed()
+        };
+        let before = import(10_000_000_000).await;
+        import(500_000).await;
+        import(10_000_000_000).await;
+        let after = import(10_000_000_000).await;
+        assert!(after < 2 * before, "{before:?}, and then {after:?}");
+    })
+    .await;
+}

@@ -24,12 +24,12 @@ impl ByteWindow {
         uncommitted_bytes < self.bytes
     }
 
-    /// Records the time until the commit of a command that was sent after `bytes_ahead` others.
-    pub(super) fn record_commit(&mut self, round_trip: Duration, bytes_ahead: u64) {
+    /// Records the time until the commit of the last command in a queue of `queued_bytes`.
+    pub(super) fn record_commit(&mut self, round_trip: Duration, queued_bytes: u64) {
         self.lowest_round_trip = self.lowest_round_trip.min(round_trip);
-        if bytes_ahead >= BYTES_MIN {
+        if queued_bytes >= BYTES_MIN {
             let rounds = TARGET.div_duration_f64(round_trip - self.lowest_round_trip);
-            self.bytes = ((bytes_ahead as f64 * rounds) as u64).max(BYTES_MIN);
+            self.bytes = ((queued_bytes as f64 * rounds) as u64).max(BYTES_MIN);
         } else if self.bytes == BYTES_MIN {
             // The queue is short, so the path itself has become slower.
             *self = Self { bytes: 2 * BYTES_MIN, lowest_round_trip: round_trip };
