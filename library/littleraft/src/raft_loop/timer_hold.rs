@@ -4,6 +4,7 @@
 //! therefore waits for as long as the outage has lasted, so that the clients get that time back.
 //! Followers keep track too, because one of them may lead before the wait is over.
 
+use std::mem;
 use std::time::Duration;
 
 use littleraft_core::{ClusterTime, Instant};
@@ -19,8 +20,8 @@ pub(super) struct TimerHold {
     pub(super) until: Instant,
     /// The time by which the next step is due.
     pub(super) next_step: Option<Instant>,
-    /// The start of the current outage, and the term at that time.
-    outage: Option<(ClusterTime, u64)>,
+    /// The start of the current outage.
+    outage: Option<ClusterTime>,
 }
 
 impl TimerHold {
@@ -31,14 +32,14 @@ impl TimerHold {
         if pause > core.raft.election_timeout() && core.is_leader() {
             self.hold(core, pause);
         }
-        let term = core.raft.term();
         if core.raft.leader().is_none() || core.is_leader() && !core.raft.is_eligible_to_lead() {
-            self.outage.get_or_insert((core.served_at.unwrap_or(core.now.cluster), term));
+            self.outage.get_or_insert(core.served_at.unwrap_or(core.now.cluster));
             return;
         }
-        // A follower that finds the same term was merely absent.
-        if let Some((began_at, old_term)) = self.outage.take()
-            && (old_term != term || core.is_leader())
+        // A follower that has seen no election was merely absent.
+        let has_seen_election = mem::take(&mut core.has_seen_election);
+        if let Some(began_at) = self.outage.take()
+            && (has_seen_election || core.is_leader())
         {
             self.hold(core, core.now.cluster - began_at);
         }

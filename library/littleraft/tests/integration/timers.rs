@@ -2,8 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::join_all;
+use littleraft::request::ProposeOptions;
 use littleraft::{Context, StateMachine};
-use littleraft_testing::{App, Test, TestCluster};
+use littleraft_testing::{App, Test, TestCluster, Work};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -102,6 +104,42 @@ async fn timer_fires_under_frequent_transfers_and_restarts_of_followers() {
             sleep(SECOND / 4).await;
         }
         assert_eq!(remaining(&cluster).await, 0);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_fires_while_the_leader_has_a_queue_of_commands() {
+    let test = test().seeds(1..=1);
+    test.run(async |cluster| {
+        let id = cluster.leader().await;
+        cluster.slow_down(id, Work::Apply, SECOND / 100);
+        sleep(30 * SECOND).await;
+        let patient = ProposeOptions::new().timeout(600 * SECOND);
+        let write = async |_| {
+            for _ in 0..3 {
+                cluster.replica(id).propose_with(1, patient).await.unwrap();
+            }
+        };
+        join_all((0..400).map(write)).await;
+        assert!(remaining(&cluster).await <= 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_does_not_wait_for_the_absence_of_a_former_leader() {
+    let test = test();
+    test.run(async |cluster| {
+        let former = cluster.leader().await;
+        cluster.replica(former).propose(40).await.unwrap();
+        cluster.crash(former);
+        sleep(30 * SECOND).await;
+        cluster.restart(former).unwrap();
+        sleep(2 * SECOND).await;
+        let leader = cluster.replica(cluster.leader().await);
+        leader.transfer_leadership(Some(former.into())).await.unwrap();
+        assert!(remaining(&cluster).await <= 8);
     })
     .await;
 }

@@ -82,7 +82,8 @@ impl ClusterClock {
 
     /// Adopts a voter's time if it is lower than one that only the wall clock supports.
     pub(crate) fn doubt(&mut self, voter: ClusterTime) {
-        if !self.is_confirmed {
+        // A new cluster has no lease to protect, and the voter's clock may be decades behind.
+        if !self.is_confirmed && self.newest_entry().is_some() {
             self.time = self.time.min(voter.max(self.newest));
         }
     }
