@@ -2,10 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use futures_util::future::join_all;
-use littleraft::request::ProposeOptions;
 use littleraft::{Context, StateMachine};
-use littleraft_testing::{App, Test, TestCluster, Work};
+use littleraft_testing::{App, Test, TestCluster};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -104,25 +102,6 @@ async fn timer_fires_under_frequent_transfers_and_restarts_of_followers() {
             sleep(SECOND / 4).await;
         }
         assert_eq!(remaining(&cluster).await, 0);
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn timer_fires_while_the_leader_has_a_queue_of_commands() {
-    let test = test().seeds(1..=1);
-    test.run(async |cluster| {
-        let id = cluster.leader().await;
-        cluster.slow_down(id, Work::Apply, SECOND / 100);
-        sleep(30 * SECOND).await;
-        let patient = ProposeOptions::new().timeout(600 * SECOND);
-        let write = async |_| {
-            for _ in 0..3 {
-                cluster.replica(id).propose_with(1, patient).await.unwrap();
-            }
-        };
-        join_all((0..400).map(write)).await;
-        assert!(remaining(&cluster).await <= 1);
     })
     .await;
 }

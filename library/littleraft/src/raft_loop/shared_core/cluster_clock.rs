@@ -141,6 +141,17 @@ mod tests {
     }
 
     #[test]
+    fn late_voter_lowers_the_time_only_in_a_cluster_with_entries() {
+        let now = clocks(START, Duration::ZERO);
+        let wall = to_cluster_time(now.wall);
+        for (newest, expected) in [(ClusterTime::ZERO, wall), (wall - HOUR, wall - HOUR)] {
+            let mut clock = ClusterClock::new(now, newest);
+            clock.doubt(wall - 50 * HOUR);
+            assert_eq!(clock.now().cluster, expected);
+        }
+    }
+
+    #[test]
     fn timestamps_are_representable_on_windows() {
         let nanos = Duration::from_nanos;
         assert_eq!(times(START - nanos(1), 1), [SECOND - nanos(100)]);
