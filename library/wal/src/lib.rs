@@ -24,6 +24,7 @@
 
 #![warn(missing_debug_implementations)]
 
+mod ballast;
 mod body;
 mod corrupt_dir;
 mod corrupt_prefix;

@@ -85,6 +85,8 @@ struct State {
     fault: Option<(usize, io::ErrorKind)>,
     /// The disk's capacity in bytes.
     capacity: Option<u64>,
+    /// Whether overwriting needs free space, as on btrfs.
+    copies_on_write: bool,
     /// The free space that the disk reports, regardless of `capacity`.
     free_bytes: Option<u64>,
     /// The number of files that may still be opened.
@@ -181,6 +183,10 @@ impl TestDisk {
         self.state.lock().capacity = bytes;
     }
 
+    pub(super) fn copy_on_write(&self) {
+        self.state.lock().copies_on_write = true;
+    }
+
     /// Sets how many more files this process may open.
     pub(super) fn set_descriptors(&self, count: Option<usize>) {
         self.state.lock().descriptors = count;
@@ -271,7 +277,8 @@ impl State {
 
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
         let growth = length.saturating_sub(self.contents[id].live.len()) as u64;
-        if growth > 0 && self.capacity.is_some_and(|capacity| self.used() + growth > capacity) {
+        let needed = growth.max(self.copies_on_write.into());
+        if needed > 0 && self.capacity.is_some_and(|capacity| self.used() + needed > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let live = &mut self.contents[id].live;
@@ -348,7 +355,11 @@ impl Disk for TestDisk {
     }
 
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
-        self.state.lock().free_bytes
+        let state = self.state.lock();
+        match state.capacity {
+            Some(capacity) if state.copies_on_write => Some(capacity - state.used()),
+            _ => state.free_bytes,
+        }
     }
 
     fn create_dir(&self, _dir: &Path) -> io::Result<()> {

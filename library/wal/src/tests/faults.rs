@@ -10,7 +10,7 @@ use littleraft_core::{Entry, HardState, LogId, MemberId, Write};
 use super::disk::{Op, TestDisk};
 use super::harness::*;
 use crate::segment::{HEADER_BYTES, segment_name};
-use crate::{Error, Wal};
+use crate::{Error, Options, Wal};
 
 #[test]
 fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
@@ -189,6 +189,34 @@ fn log_with_recycled_files_opens_on_a_full_disk() {
     disk.set_capacity(Some(disk.used()));
     let (_wal, recovered) = open(&disk).expect("log should open on a full disk");
     assert_eq!(recovered.restored.last, 200);
+}
+
+#[test]
+fn log_opens_on_a_full_disk_that_copies_on_write() {
+    let disk = Arc::new(TestDisk::default());
+    let options = Options { ballast_bytes: 8 << 10, ..small() };
+    let open = || Wal::open(disk.clone(), Path::new(DIR), options, &identity()).expect("opens");
+    let (mut wal, _) = open();
+    wal.append(&[&write(1, 1, 1)]).expect("appends");
+    disk.copy_on_write();
+    disk.set_capacity(Some(disk.used()));
+    let error = wal.append(&[&write(2, 1, 1)]).expect_err("disk should be full");
+    assert!(error.to_string().contains("free up disk space"), "{error}");
+
+    for _ in 0..2 {
+        drop(wal);
+        (wal, _) = open();
+        assert!(wal.maintenance().expect("maintains").low_space);
+        let error = wal.append(&[&write(2, 1, 1)]).expect_err("commands should be rejected");
+        assert!(matches!(error, Error::NoSpace { .. }), "{error}");
+        wal.append(&[&write(2, 0, 2)]).expect("a new term should be stored");
+    }
+    disk.set_capacity(None);
+    assert!(!wal.maintenance().expect("maintains").low_space);
+    wal.append(&[&write(2, 1, 2)]).expect("appends");
+    disk.set_capacity(Some(disk.used()));
+    drop(wal);
+    assert_eq!(open().1.restored.last, 2);
 }
 
 /// Appends an entry, compacts the log, and preallocates the next segment.

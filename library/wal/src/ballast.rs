@@ -1,0 +1,57 @@
+//! The ballast, a file whose deletion lets the log open on a full disk.
+//!
+//! Opening rewrites the end of the log, for which a copy-on-write file system, such as btrfs or
+//! ZFS, needs free space. The log accepts no commands until the ballast exists again, because they
+//! would take the space that the next start needs.
+
+use std::sync::atomic::Ordering;
+
+use crate::error::Error;
+use crate::fs::{IoError, if_exists};
+use crate::maintenance::Shared;
+
+const NAME: &str = "wal.ballast";
+/// Multiples of this odd number have no pattern that a compressor finds.
+const NOISE: u64 = 0x9e37_79b9_7f4a_7c15;
+
+impl Shared {
+    /// Creates the ballast if it is missing, and if as much space remains free.
+    pub(crate) fn restore_ballast(&self) -> Result<(), Error> {
+        if self.has_ballast.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        match self.find_or_create_ballast() {
+            Ok(exists) => self.has_ballast.store(exists, Ordering::Relaxed),
+            Err(error) if error.is_full() => self.delete_ballast()?,
+            Err(error) if error.is_out_of_files() => {}
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn delete_ballast(&self) -> Result<(), IoError> {
+        if_exists(self.dir().remove_file(NAME))?;
+        self.dir().sync()
+    }
+
+    fn find_or_create_ballast(&self) -> Result<bool, IoError> {
+        let bytes = self.options.ballast_bytes;
+        if let Some(file) = if_exists(self.dir().open_file(NAME))?
+            && file.length()? >= bytes
+        {
+            return Ok(true);
+        }
+        if self.disk.free_bytes(&self.dir).is_some_and(|free| free < 2 * bytes) {
+            return Ok(false);
+        }
+        // Zeros would take no space on a file system with compression.
+        let mut noise = vec![0; bytes as usize];
+        for (word, number) in noise.chunks_exact_mut(8).zip(1u64..) {
+            word.copy_from_slice(&number.wrapping_mul(NOISE).to_le_bytes());
+        }
+        let file = self.dir().create_file(NAME)?;
+        file.write_at(&noise, 0)?;
+        file.sync_data()?;
+        Ok(true)
+    }
+}
