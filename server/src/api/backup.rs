@@ -66,6 +66,7 @@ fn send(
     chunks: &Sender<Chunk>,
     stall_timeout: Duration,
 ) -> io::Result<()> {
+    let cluster = header.cluster_id;
     let mut out = ChunkWriter {
         remaining: view.bytes(),
         header,
@@ -73,7 +74,7 @@ fn send(
         stall_timeout,
         buffer: BytesMut::with_capacity(CHUNK_BYTES),
     };
-    file::write(view, &mut out)?;
+    file::write(view, cluster, &mut out)?;
     // The last chunk is never empty, because a backup's size is never a multiple of the chunk size.
     out.send(0)
 }

@@ -31,7 +31,7 @@ pub enum SnapshotCommand {
 /// The arguments of `snapshot save`.
 #[derive(Args, Clone, Debug)]
 pub struct SaveArgs {
-    /// Backup file to create. Unless an existing file is a backup with at most the same revision,
+    /// Backup file to create. Unless an existing file is an earlier backup of the same cluster,
     /// it is renamed to FILE.kept-N
     file: PathBuf,
     /// Backup file format. little-raft can restore both formats
@@ -133,7 +133,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let finish = || {
         out.sync_all()?;
         let backup = check(&partial)?;
-        keep_unless_superseded(&args.file, backup.content.summary.revision)?;
+        keep_unless_superseded(&args.file, &backup)?;
         if args.format == BackupFormat::Etcd && !backup.is_etcd_format() {
             convert(backup, &partial)?;
         }
@@ -147,11 +147,11 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     saved
 }
 
-/// Renames an existing file, unless it is a backup with at most this `revision`. A cluster that has
-/// lost all its volumes starts empty, and must not replace the only backup of its data.
-fn keep_unless_superseded(path: &Path, revision: i64) -> io::Result<()> {
+/// Renames an existing file, unless `backup` supersedes it. A cluster that has lost all its volumes
+/// starts empty, and must not replace the only backup of its data.
+fn keep_unless_superseded(path: &Path, backup: &Backup) -> io::Result<()> {
     let has_data = fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
-    if !has_data || check(path).is_ok_and(|old| old.content.summary.revision <= revision) {
+    if !has_data || check(path).is_ok_and(|old| backup.supersedes(&old)) {
         return Ok(());
     }
     let mut names = (1..).map(|number| {
@@ -161,7 +161,8 @@ fn keep_unless_superseded(path: &Path, revision: i64) -> io::Result<()> {
     });
     let kept = names.find(|name| !name.exists()).expect("names should be unlimited");
     data_dir::rename(path, &kept)?;
-    eprintln!("{} was not an earlier backup, so it is now {}", path.display(), kept.display());
+    let (path, kept) = (path.display(), kept.display());
+    eprintln!("{path} was not an earlier backup of this cluster, so it is now {kept}");
     Ok(())
 }
 

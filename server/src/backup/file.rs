@@ -1,7 +1,10 @@
-//! The backup file format: a store snapshot, zero padding to a multiple of 512 bytes, and a SHA-256
-//! checksum of all preceding bytes. etcd's backups use the same framing, and etcd clients rely on
-//! it to recognize a complete file. The data inside an etcd backup is in [a different
-//! format](etcd), but this server can restore such backups too.
+//! The backup file format: a store snapshot, padding to a multiple of 512 bytes, and a SHA-256
+//! checksum of all preceding bytes. The padding consists of zeros, followed since 0.4.0 by
+//! `LRCLUSTR` and the little-endian cluster ID.
+//!
+//! etcd's backups use the same framing, and etcd clients rely on it to recognize a complete file.
+//! The data inside an etcd backup is in [a different format](etcd), but this server can restore
+//! such backups too.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};
@@ -19,6 +22,9 @@ use crate::store::{Store, StoreView, Summary, summary};
 
 const BLOCK_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
+const CLUSTER_MAGIC: [u8; 8] = *b"LRCLUSTR";
+/// The size of the magic and the cluster ID.
+const TRAILER_BYTES: u64 = 16;
 const BUFFER_BYTES: usize = 256 << 10;
 const NO_HASH: &str = "this etcd database has no SHA-256 checksum; if it was copied from the \
      data directory of a stopped etcd, add --skip-hash-check";
@@ -41,6 +47,8 @@ pub struct BackupSummary {
 pub struct Backup {
     /// The summary of the file.
     pub content: BackupSummary,
+    /// The cluster from which the backup was taken, if the file names it.
+    pub cluster: Option<u64>,
     format: Format,
 }
 
@@ -52,16 +60,18 @@ enum Format {
     Store(PathBuf),
 }
 
-/// Writes a complete backup file.
+/// Writes a complete backup file of `cluster`.
 ///
 /// # Errors
 ///
 /// Returns an error if the store cannot be read or `out` cannot be written.
-pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
+pub fn write(view: &mut StoreView, cluster: u64, out: &mut dyn Write) -> io::Result<()> {
     let mut out = HashingWriter { inner: out, hash: Sha256::new(), bytes: 0 };
     view.write_to(&mut out)?;
-    let padding = out.bytes.next_multiple_of(BLOCK_BYTES) - out.bytes;
-    out.write_all(&vec![0; padding as usize])?;
+    let used = out.bytes + TRAILER_BYTES;
+    out.write_all(&vec![0; (used.next_multiple_of(BLOCK_BYTES) - used) as usize])?;
+    out.write_all(&CLUSTER_MAGIC)?;
+    out.write_all(&cluster.to_le_bytes())?;
     let hash = out.hash.finalize();
     out.inner.write_all(&hash)
 }
@@ -97,6 +107,7 @@ impl Backup {
             false if is_etcd_format && bytes % BLOCK_BYTES == 0 => return Err(corrupt(NO_HASH)),
             false => return Err(corrupt("the file is not a backup, or is truncated")),
         }
+        let cluster = if is_etcd_format { None } else { read_cluster(&file, bytes)? };
         let (summary, format) = if is_etcd_format {
             let hash_bytes = if has_hash { HASH_BYTES } else { 0 };
             let snapshot = etcd::Snapshot::open(file, bytes - hash_bytes)?;
@@ -107,7 +118,7 @@ impl Backup {
             (summary, Format::Native(file))
         };
         let content = BackupSummary { summary, bytes };
-        Ok(Self { content, format })
+        Ok(Self { content, cluster, format })
     }
 
     fn open_store_file(args: &BackupArgs, bytes: u64) -> io::Result<Self> {
@@ -117,8 +128,15 @@ impl Backup {
         let summary = read_snapshot(&open_store(&args.file)?, summary)?;
         Ok(Self {
             content: BackupSummary { summary, bytes },
+            cluster: None,
             format: Format::Store(args.file.clone()),
         })
+    }
+
+    /// Returns whether this backup makes `old` unnecessary.
+    pub fn supersedes(&self, old: &Self) -> bool {
+        let is_other_cluster = self.cluster.zip(old.cluster).is_some_and(|(new, old)| new != old);
+        !is_other_cluster && old.content.summary.revision <= self.content.summary.revision
     }
 
     /// Returns whether the backup is an etcd snapshot.
@@ -161,6 +179,17 @@ impl Backup {
             Format::Etcd(_) => Err(io::Error::other("the backup is already an etcd snapshot")),
         }
     }
+}
+
+/// Reads the cluster ID of a native backup that has `bytes` bytes.
+fn read_cluster(file: &File, bytes: u64) -> io::Result<Option<u64>> {
+    let Some(offset) = bytes.checked_sub(TRAILER_BYTES + HASH_BYTES) else {
+        return Ok(None);
+    };
+    let mut trailer = [[0; 8]; 2];
+    file.read_exact_at(trailer.as_flattened_mut(), offset)?;
+    let [magic, cluster] = trailer;
+    Ok((magic == CLUSTER_MAGIC).then_some(u64::from_le_bytes(cluster)))
 }
 
 fn is_store(file: &File) -> bool {

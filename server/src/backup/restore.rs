@@ -137,6 +137,9 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<RestoredMember, RestoreError
         if let Some(by) = bump {
             member = member.first_command(bump::raise(by));
         }
+        if let Some(cluster) = backup.cluster {
+            member = member.replaces(cluster);
+        }
         Ok(RestoredMember {
             id: own.id,
             cluster: create_member(args, dir, &member, backup)?,

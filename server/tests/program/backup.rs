@@ -189,6 +189,30 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     assert_eq!(retry(&urls[1], &["get", "without"]), "without\nit\n");
 }
 
+#[test]
+fn restored_server_stops_if_the_old_majority_returns() {
+    let mut servers = Server::three_with_elections(&[]);
+    let dir = temp_dir();
+    let file = dir.path().join("copy").display().to_string();
+    retry(&servers[0].client_url, &["put", "key", "value"]);
+    retry(&servers[0].client_url, &["snapshot", "save", &file]);
+    servers.iter_mut().for_each(Server::kill);
+    remove_data(&servers[0]);
+    let alone = format!("{}={}", servers[0].flag("--name"), servers[0].flag("--listen-peer-urls"));
+    let mut flags = identity(&servers[0]);
+    flags[3] = alone;
+    let flags = flags.iter().map(String::as_str);
+    let args: Vec<_> = ["snapshot", "restore", &file].into_iter().chain(flags).collect();
+    assert_eq!(run_command(&args).0, Some(0));
+    servers[0].restart();
+    retry(&servers[0].client_url, &["put", "key", "of the new"]);
+
+    servers[1..].iter_mut().for_each(Server::restart);
+    until("the restored server to stop", || {
+        servers[0].logged().contains("of the cluster that it replaces is still working")
+    });
+}
+
 /// Writes one key, takes a backup and kills the server. Returns the server and the backup's
 /// directory and path.
 fn save_backup_and_kill() -> (Server, TempDir, String) {
@@ -202,12 +226,13 @@ fn save_backup_and_kill() -> (Server, TempDir, String) {
 }
 
 #[test]
-fn backup_of_an_empty_cluster_does_not_replace_a_newer_one() {
+fn backup_does_not_replace_that_of_another_cluster() {
     let (_old, _dir, file) = save_backup_and_kill();
     let good = fs::read(&file).unwrap();
-    let empty = Server::single();
+    let other = Server::single();
     for _ in 0..2 {
-        retry(&empty.client_url, &["snapshot", "save", &file]);
+        retry(&other.client_url, &["put", "key", "other"]);
+        retry(&other.client_url, &["snapshot", "save", &file]);
     }
     assert!(fs::read(format!("{file}.kept-1")).unwrap() == good);
     assert!(!Path::new(&format!("{file}.kept-2")).exists());

@@ -13,6 +13,9 @@ const GAP: u64 = 1_000_000;
 const ORIGIN: Duration = Duration::from_secs(1_767_225_600);
 /// No cluster holds elections at this interval for long.
 const TICK_MILLIS: u64 = 100;
+/// Keeps a restore above a recovery within the same tick. It must be less than the two seconds for
+/// which a restored member waits, so that the clock has passed its term when it starts.
+pub(super) const RESTORE_LEAD: Duration = Duration::from_secs(1);
 
 /// Returns the first term at the time `now`, for data in which the highest term is `known`.
 pub(super) fn first_term(known: u64, now: SystemTime) -> u64 {

@@ -22,7 +22,7 @@ use littleraft_core::{
 use littleraft_wal::Options;
 
 use super::error::{Cause, Error};
-use super::fencing::first_term;
+use super::fencing::{RESTORE_LEAD, first_term};
 use super::recover::{RecoveryEnv, entry};
 
 /// The position after which the log of a restored cluster starts.
@@ -92,6 +92,13 @@ impl Restoration {
         self
     }
 
+    /// Names the cluster from which the backup was taken. The restored cluster stops if it finds
+    /// that one still working.
+    pub fn replaces(mut self, cluster: u64) -> Self {
+        self.predecessor = Some(cluster);
+        self
+    }
+
     /// Returns the position and library state that the state machine must store before its replica
     /// starts, as if they had been passed to
     /// [`commit`](littleraft::raw::DurableStateMachine::commit).
@@ -146,7 +153,7 @@ impl Restoration {
         Write {
             id: 0,
             hard_state: HardState {
-                current_term: first_term(position.term, now),
+                current_term: first_term(position.term, now + RESTORE_LEAD),
                 commit_index: position.index,
                 ..HardState::default()
             },
