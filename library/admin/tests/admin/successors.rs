@@ -1,6 +1,5 @@
 //! A restored or recovered cluster never runs beside the old one, and never repeats its terms.
 
-use littleraft::Builder;
 use littleraft_test_support::until_some;
 
 use crate::fixture::machines::Counter;
@@ -18,11 +17,7 @@ fn back_up(hosts: &Hosts) -> [Node<Counter>; 3] {
 fn start_restored(hosts: &Hosts, id: u64, count: u64) -> Node<Counter> {
     hosts.wipe(id);
     hosts.run(&restore(id, count)).text();
-    Node::start(full_list(hosts, id))
-}
-
-fn full_list(hosts: &Hosts, id: u64) -> Builder<Counter> {
-    hosts.initial(id, 3)
+    Node::start(hosts.initial(id, 3))
 }
 
 fn await_blocked(node: &Node<Counter>) {
@@ -38,9 +33,9 @@ fn term(node: &Node<Counter>) -> u64 {
 }
 
 #[test]
-fn restored_member_waits_for_the_old_majority_but_not_for_a_straggler() {
+fn restored_member_waits_for_the_old_majority_but_not_for_a_minority() {
     let hosts = Hosts::new();
-    let [first, second, _straggler] = back_up(&hosts);
+    let [first, second, _third] = back_up(&hosts);
     drop(first);
     second.add(100);
     let first = start_restored(&hosts, 1, 1);
@@ -70,14 +65,14 @@ fn recovered_member_stops_if_the_old_majority_returns() {
     let hosts = Hosts::new();
     drop(back_up(&hosts));
     hosts.run("recover --data-dir 1/data --accept-data-loss").text();
-    let first = Node::start(full_list(&hosts, 1));
-    let _straggler = Node::start(full_list(&hosts, 2));
+    let first = Node::<Counter>::start(hosts.initial(1, 3));
+    let _second = Node::<Counter>::start(hosts.initial(2, 3));
     first.add(1);
-    let _third = Node::start(full_list(&hosts, 3));
+    let _third = Node::<Counter>::start(hosts.initial(3, 3));
     let reason = until_some("the recovered member stops", || first.status().stopped);
     assert_contains(&reason.to_string(), "is still working");
     drop(first);
-    let error = full_list(&hosts, 1).start(Counter::default).unwrap_err();
+    let error = hosts.initial(1, 3).start(Counter::default).unwrap_err();
     assert_contains(&error.to_string(), "is still working");
 }
 
@@ -91,7 +86,7 @@ fn term_rises_with_each_restore_and_recovery() {
     let mut terms = vec![term(&nodes[0])];
     drop(nodes);
     hosts.run("recover --data-dir 1/data --accept-data-loss").text();
-    terms.push(term(&Node::start(full_list(&hosts, 1))));
+    terms.push(term(&Node::start(hosts.initial(1, 3))));
     for _ in 0..2 {
         hosts.wipe(2);
         // The second member starts empty, so it must reach the high term at once.
@@ -101,4 +96,19 @@ fn term_rises_with_each_restore_and_recovery() {
         terms.push(term(&second));
         assert!(terms.is_sorted_by(|earlier, later| earlier < later), "{terms:?}");
     }
+}
+
+#[test]
+fn restored_member_with_another_token_keeps_its_cluster_id() {
+    let mut hosts = Hosts::new();
+    drop(back_up(&hosts));
+    hosts.wipe(1);
+    hosts.run(&restore(1, 1)).text();
+    hosts.config.token = "staging".into();
+    let ids = [(); 2].map(|()| {
+        let node = Node::<Counter>::start(hosts.initial(1, 1));
+        assert_eq!(node.total(), 1);
+        node.status().cluster_id
+    });
+    assert_eq!(ids[0], ids[1]);
 }

@@ -139,7 +139,6 @@ impl JoinSettings {
             cluster,
             token_hash,
             settings_hash: self.next_settings_hash(token_hash, stored),
-            predecessor: None,
             ..stored.clone()
         }
     }

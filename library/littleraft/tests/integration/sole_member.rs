@@ -91,6 +91,23 @@ fn copy_with_a_new_token_is_a_separate_cluster() {
 }
 
 #[test]
+fn new_token_with_the_old_cluster_id_changes_nothing() {
+    let hosts = Hosts::new();
+    let first = start_alone(&hosts);
+    let cluster_id = first.status().cluster_id;
+    stop([first]);
+    let config = test_config(|config| {
+        config.token = NEW_TOKEN.into();
+        config.cluster_id = cluster_id;
+    });
+    let error = hosts.try_start(hosts.initial(1, 1).config(config)).unwrap_err();
+    assert!(matches!(error, StartError::Config(_)), "{error}");
+    let first = hosts.start(hosts.initial(1, 1));
+    assert_eq!(commands(&first), [FIRST]);
+    assert_eq!(first.status().cluster_id, cluster_id);
+}
+
+#[test]
 fn wiped_member_with_another_id_does_not_bootstrap_again() {
     let hosts = Hosts::remote();
     move_grow_and_stop(&hosts);

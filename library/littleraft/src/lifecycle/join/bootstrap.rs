@@ -70,8 +70,8 @@ impl Bootstrap {
     /// Handles a ping that was meant for the directory `to`.
     pub(super) fn handle_ping(&mut self, now: Instant, own: &Applicant, to: MemberId, ping: &Ping) {
         let is_blocking = match own.data {
-            // A restore abandons the existing cluster, but must not run beside it. A straggler has
-            // no leader, and the restored cluster itself lists this directory.
+            // A restore abandons the existing cluster, but must not run beside it. A minority of
+            // it has no leader, and the restored cluster itself lists this directory.
             DiskContents::Restored(_) => ping.is_caught_up && to != own.id,
             _ => ping.settings_hash == self.settings_hash(),
         };
