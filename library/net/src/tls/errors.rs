@@ -9,7 +9,7 @@ use crate::error::MIXED_TLS_HINT;
 /// The error kind of TLS errors, which [`Failure`](crate::error::Failure) treats as rejections.
 const TLS_ERROR: io::ErrorKind = io::ErrorKind::InvalidData;
 
-/// What the peers prove.
+/// How peers authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Secret,

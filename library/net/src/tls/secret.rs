@@ -121,8 +121,11 @@ struct Keys {
 
 impl Keys {
     fn check(&self, public: &CertificateDer<'_>) -> Result<(), Error> {
-        let is_known = self.keys.iter().any(|key| key.cert[0] == *public);
-        is_known.then_some(()).ok_or(CertificateError::ApplicationVerificationFailure.into())
+        if self.keys.iter().any(|key| key.cert[0] == *public) {
+            Ok(())
+        } else {
+            Err(CertificateError::ApplicationVerificationFailure.into())
+        }
     }
 }
 
