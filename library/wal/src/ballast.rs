@@ -7,12 +7,17 @@
 use std::sync::atomic::Ordering;
 
 use crate::error::Error;
-use crate::fs::{IoError, if_exists};
+use crate::fs::{Dir, IoError, if_exists};
 use crate::maintenance::Shared;
 
 const NAME: &str = "wal.ballast";
 /// Multiples of this odd number have no pattern that a compressor finds.
 const NOISE: u64 = 0x9e37_79b9_7f4a_7c15;
+
+pub(crate) fn delete_ballast(dir: Dir<'_>) -> Result<(), IoError> {
+    if_exists(dir.remove_file(NAME))?;
+    dir.sync()
+}
 
 impl Shared {
     /// Creates the ballast if it is missing, and if as much space remains free.
@@ -22,16 +27,11 @@ impl Shared {
         }
         match self.find_or_create_ballast() {
             Ok(exists) => self.has_ballast.store(exists, Ordering::Relaxed),
-            Err(error) if error.is_full() => self.delete_ballast()?,
+            Err(error) if error.is_full() => delete_ballast(self.dir())?,
             Err(error) if error.is_out_of_files() => {}
             Err(error) => return Err(error.into()),
         }
         Ok(())
-    }
-
-    pub(crate) fn delete_ballast(&self) -> Result<(), IoError> {
-        if_exists(self.dir().remove_file(NAME))?;
-        self.dir().sync()
     }
 
     fn find_or_create_ballast(&self) -> Result<bool, IoError> {

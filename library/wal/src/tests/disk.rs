@@ -277,7 +277,7 @@ impl State {
 
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
         let growth = length.saturating_sub(self.contents[id].live.len()) as u64;
-        let needed = growth.max(self.copies_on_write.into());
+        let needed = if self.copies_on_write { growth.max(PAGE_BYTES as u64) } else { growth };
         if needed > 0 && self.capacity.is_some_and(|capacity| self.used() + needed > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
