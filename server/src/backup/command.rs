@@ -122,8 +122,12 @@ fn log_library_warnings() {
 /// Saves a backup. The file is written under a temporary name and renamed once it is complete and
 /// verified.
 fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
+    // The rename would replace a link or a device, such as `/dev/stdout`.
+    if fs::symlink_metadata(&args.file).is_ok_and(|existing| !existing.is_file()) {
+        return Err(file_error(&args.file, io::Error::other("not a regular file")));
+    }
     let mut name = args.file.as_os_str().to_owned();
-    name.push(".part");
+    name.push(".little-raft-part");
     let partial = PathBuf::from(name);
     let mut out =
         data_dir::create_private_file(&partial).map_err(|error| file_error(&partial, error))?;

@@ -6,6 +6,7 @@
 //! only for an etcd snapshot, because an operator who migrates from etcd shuts it down permanently
 //! before taking the final snapshot.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -127,6 +128,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<RestoredMember, RestoreError
     let data_dir = args.data_dir();
     Staging::new(&data_dir).restore(args.dry_run, |dir| {
         let backup = Backup::open(&args.backup).map_err(|error| args.file_error(error))?;
+        let is_alone = members.len() == 1;
         let default_bump = (!backup.is_etcd_format()).then_some(BUMP);
         let bump = args.bump_revision.or(default_bump);
         let summary = backup.content.summary;
@@ -136,6 +138,10 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<RestoredMember, RestoreError
             .cluster_token(&args.member.initial_cluster_token);
         if let Some(by) = bump {
             member = member.first_command(bump::raise(by));
+        }
+        // Unlike several members, a sole one need not derive an ID that is the same for each restore.
+        if is_alone {
+            member = member.cluster_id(RandomState::new().hash_one(()));
         }
         if let Some(cluster) = backup.cluster {
             member = member.replaces(cluster);

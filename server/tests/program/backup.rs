@@ -238,6 +238,29 @@ fn backup_does_not_replace_that_of_another_cluster() {
     assert!(!Path::new(&format!("{file}.kept-2")).exists());
 }
 
+#[test]
+fn backup_does_not_replace_a_link() {
+    let (mut one, _dir, file) = save_backup_and_kill();
+    one.restart();
+    retry(&one.client_url, &["get", "key"]);
+    let link = format!("{file}.link");
+    std::os::unix::fs::symlink(&file, &link).unwrap();
+    let (code, _, error) =
+        run_command(&["--endpoints", &one.client_url, "snapshot", "save", &link]);
+    assert_eq!(code, Some(1), "{error}");
+    assert!(Path::new(&link).is_symlink());
+}
+
+#[test]
+fn each_restore_of_a_sole_member_is_another_cluster() {
+    let (one, _dir, file) = save_backup_and_kill();
+    let ids = [(); 2].map(|()| {
+        remove_data(&one);
+        cluster_id(&restore(&file, &one).1)
+    });
+    assert_ne!(ids[0], ids[1]);
+}
+
 /// The server must reject a data directory left by an interrupted restore, and retrying the restore
 /// must succeed.
 #[test]
@@ -386,5 +409,8 @@ fn truncated_or_corrupt_backup_is_rejected() {
     // If the server can't be reached, no file is created.
     let (code, _, _) = run_command(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &missing]);
     assert_eq!(code, Some(1));
-    assert!(!Path::new(&missing).exists() && !Path::new(&format!("{missing}.part")).exists());
+    assert!(
+        !Path::new(&missing).exists()
+            && !Path::new(&format!("{missing}.little-raft-part")).exists()
+    );
 }

@@ -41,9 +41,10 @@ fn data_files_are_private_to_their_owner() {
     run(&["defrag"]);
     // A world-readable temporary file could be left over from a failed backup, or could have been
     // created by an attacker who wants to read the backup.
-    fs::write(path("backup.part"), "").expect("path should be writable");
+    fs::write(path("backup.little-raft-part"), "").expect("path should be writable");
     let for_all = Permissions::from_mode(0o666);
-    fs::set_permissions(path("backup.part"), for_all).expect("permissions should be changed");
+    fs::set_permissions(path("backup.little-raft-part"), for_all)
+        .expect("permissions should be changed");
     run(&["snapshot", "save", &path("backup")]);
     run(&["snapshot", "save", "--format=etcd", &path("for-etcd")]);
     server.stop();
