@@ -113,8 +113,12 @@ impl<'a> Staging<'a> {
             !file
                 .is_ok_and(|file| file.file_name() == RESTORING || file.file_name() == "lost+found")
         };
+        let is_foreign =
+            |file: io::Result<fs::DirEntry>| !file.is_ok_and(|file| file.path() == self.partial);
+        let has_foreign_files =
+            fs::read_dir(&self.root).is_ok_and(|mut files| files.any(is_foreign));
         match fs::read_dir(self.data_dir).map(|mut files| files.any(is_data)) {
-            Ok(false) if !self.complete.exists() => Ok(()),
+            Ok(false) if !has_foreign_files => Ok(()),
             Ok(_) => Err(io::Error::other(format!(
                 "{} already exists and is not empty; move it aside, or specify a new one",
                 self.data_dir.display()
@@ -175,6 +179,16 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn foreign_file_in_the_staging_directory_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let staging = Staging::new(dir.path());
+        fs::create_dir_all(&staging.root).unwrap();
+        fs::write(staging.root.join("backup"), "mine").unwrap();
+        staging.restore(false, |dir| fs::create_dir(dir)).unwrap_err();
+        assert!(staging.root.join("backup").exists());
+    }
 
     #[test]
     fn committed_restore_is_completed_after_a_crash() {

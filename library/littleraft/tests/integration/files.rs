@@ -1,6 +1,7 @@
 //! The names and the layout of a replica's files, and other files next to them.
 
 use std::fs;
+use std::path::PathBuf;
 
 use littleraft::error::StartError;
 
@@ -61,13 +62,15 @@ fn chosen_state_directory_is_never_deleted() {
 
 #[test]
 fn file_in_the_place_of_the_member_file_is_rejected() {
-    let hosts = Hosts::new();
-    let path = hosts.data(1).join("members");
-    fs::create_dir_all(hosts.data(1)).unwrap();
-    fs::write(&path, "mine").unwrap();
-    let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
-    assert!(matches!(error, StartError::Config(_)), "{error}");
-    assert_eq!(fs::read(path).unwrap(), b"mine");
+    for place in [|dir: PathBuf| dir.join("members"), |dir: PathBuf| dir.with_extension("member")] {
+        let hosts = Hosts::new();
+        let path = place(hosts.data(1));
+        fs::create_dir_all(hosts.data(1)).unwrap();
+        fs::write(&path, "mine").unwrap();
+        let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
+        assert!(matches!(error, StartError::Config(_)), "{error}");
+        assert_eq!(fs::read(path).unwrap(), b"mine");
+    }
 }
 
 #[test]

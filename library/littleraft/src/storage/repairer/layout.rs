@@ -12,7 +12,7 @@ impl Repairer {
     pub(crate) fn check_layout(&self) -> Result<(), StartError> {
         let has_file = |name| is_present(&*self.disk, &self.dir.join(name));
         let is_new = !has_file("lock")? && !has_file("identity")?;
-        if let Some(file) = self.foreign_inner_copy().filter(|_| is_new) {
+        if let Some(file) = self.foreign_copy().filter(|_| is_new) {
             return Err(StartError::Config(format!(
                 "{} would be overwritten; move it, or give the replica its own `data_dir`",
                 file.display()

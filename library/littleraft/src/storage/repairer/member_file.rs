@@ -170,10 +170,12 @@ impl Repairer {
         }
     }
 
-    /// Returns the path of the inner copy if an unrelated file, which lacks the header, is there.
-    pub(crate) fn foreign_inner_copy(&self) -> Option<PathBuf> {
-        let start = self.disk.read_file(&self.inner_path(), HEADER.len()).ok()?;
-        (start != HEADER).then(|| self.inner_path())
+    /// Returns the path of a copy if an unrelated file, which lacks the header, is there.
+    pub(crate) fn foreign_copy(&self) -> Option<PathBuf> {
+        let is_foreign = |path: &PathBuf| {
+            self.disk.read_file(path, HEADER.len()).is_ok_and(|start| start != HEADER)
+        };
+        [self.inner_path()].into_iter().chain(self.outer_path()).find(is_foreign)
     }
 
     pub(crate) fn has_inner_copy(&self) -> Result<bool, StartError> {
