@@ -197,6 +197,9 @@ pub enum Change {
     /// Raises the [state machine version](crate::Membership::state_machine_version).
     #[n(11)]
     RaiseVersion(#[n(0)] u32),
+    /// Marks the cluster as [deleted](crate::Membership::is_deleted).
+    #[n(12)]
+    Delete,
 }
 
 /// The state that a replica loads from storage at startup.

@@ -158,6 +158,7 @@ impl Membership {
             Change::RaiseVersion(version) => {
                 self.state_machine_version = self.state_machine_version.max(Some(*version));
             }
+            Change::Delete => self.is_deleted = Some(true),
         }
         Ok(())
     }

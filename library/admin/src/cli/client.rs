@@ -248,6 +248,12 @@ impl Client {
         };
         let endpoint = match self.endpoints.iter().find(|endpoint| is_member(endpoint)) {
             Some(endpoint) => endpoint.clone(),
+            None if self.endpoints.iter().any(|other| other.report.id == member.id) => {
+                return Err(
+                    "it belongs to another cluster; if that was abandoned, move its data aside"
+                        .into(),
+                );
+            }
             None => {
                 let address = announced_address(member).ok_or(
                     "unreachable: no admin port is known; start it, or add it to --endpoints",

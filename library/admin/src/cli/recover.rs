@@ -17,11 +17,9 @@ use super::{Error, STATE_DIR};
 
 /// How to grow a cluster from its only member.
 pub(super) const NEXT_STEPS: &str = "\
-    1. Start this replica.\n\
+    1. Start this replica with `join` or the full member list.\n\
     2. Add the others with `member add`, or `member add --learner` for a read replica, and start \
-    them with empty data directories.\n\
-    3. Give this replica `join` or the full member list, unless it already has one. If its \
-    settings list only itself, it could found a second cluster after losing its volume.";
+    them with empty data directories.";
 
 /// The arguments of `recover`.
 #[derive(clap::Args, Clone, Debug)]

@@ -369,6 +369,7 @@ impl LockedDirectory {
             cluster,
             settings_hash: recovered_hash(cluster),
             predecessor: Some(self.survivor.cluster),
+            is_deleted: None,
             ..self.membership.clone()
         };
         let write = self.recovery_write(&membership, recovery);

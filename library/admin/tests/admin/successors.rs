@@ -3,7 +3,7 @@
 use littleraft_test_support::until_some;
 
 use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, Node, assert_contains, settle, wait};
+use crate::fixture::{Hosts, Node, address, assert_contains, settle, wait};
 use crate::restore::restore;
 
 fn back_up(hosts: &Hosts) -> [Node<Counter>; 3] {
@@ -111,4 +111,51 @@ fn restored_member_with_another_token_keeps_its_cluster_id() {
         node.status().cluster_id
     });
     assert_eq!(ids[0], ids[1]);
+}
+
+fn await_rival(node: &Node<Counter>) {
+    let reason = until_some("the new member stops", || node.status().stopped);
+    assert_contains(&reason.to_string(), "is still working");
+}
+
+#[test]
+fn members_that_the_old_majority_does_not_know_stop_too() {
+    let hosts = Hosts::new();
+    drop(back_up(&hosts));
+    hosts.run("recover --data-dir 1/data --accept-data-loss").text();
+    let first = Node::<Counter>::start(hosts.initial(1, 3));
+    let [fourth, fifth] = [4, 5].map(|id| Node::start(hosts.joining(id, 1)));
+    settle([&first, &fourth, &fifth]);
+    let _old = [2, 3].map(|id| Node::<Counter>::start(hosts.initial(id, 3)));
+    [first, fourth, fifth].iter().for_each(await_rival);
+}
+
+#[test]
+fn second_restore_stops_if_the_majority_of_the_first_returns() {
+    let hosts = Hosts::new();
+    drop(back_up(&hosts));
+    let restored = [1, 2, 3].map(|id| start_restored(&hosts, id, 3));
+    settle(restored.each_ref());
+    drop(restored);
+    let first = start_restored(&hosts, 1, 1);
+    assert_eq!(first.total(), 1);
+    let [second, _third] = [2, 3].map(|id| Node::<Counter>::start(hosts.initial(id, 3)));
+    await_rival(&first);
+    second.add(1);
+}
+
+#[test]
+fn members_that_were_each_restored_alone_do_not_both_run() {
+    let hosts = Hosts::new();
+    drop(back_up(&hosts));
+    let nodes = [1, 2].map(|id| {
+        hosts.wipe(id);
+        let members = format!("--id {id} --members {id}={}", address(id));
+        hosts.run(&format!("restore file --data-dir {id}/data {members}")).text();
+        Node::<Counter>::start(hosts.initial(id, 3))
+    });
+    let stopped = || nodes.iter().position(|node| node.status().stopped.is_some());
+    let stopped = until_some("one of them stops", stopped);
+    await_rival(&nodes[stopped]);
+    nodes[1 - stopped].add(1);
 }

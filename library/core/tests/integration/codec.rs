@@ -121,7 +121,7 @@ impl Generator {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(12) {
+        match self.below(13) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
@@ -133,6 +133,7 @@ impl Generator {
             8 => Change::SetSettings(self.id(), self.address(), self.number(), self.number()),
             9 => Change::RaiseMinRelease((self.number() as u32, self.number() as u32)),
             10 => Change::RaiseVersion(self.number() as u32),
+            11 => Change::Delete,
             _ => Change::SetTiming(self.timing()),
         }
     }
@@ -203,6 +204,7 @@ impl Generator {
                 settings_hash: self.number(),
                 state_machine_version: self.maybe(|values| values.number() as u32),
                 predecessor: self.maybe(Self::number),
+                is_deleted: self.maybe(|_| true),
                 min_release: self.maybe(|values| (values.number() as u32, values.number() as u32)),
             },
             terms: self.list(Self::position),
@@ -221,6 +223,7 @@ impl Generator {
             is_caught_up: self.flag(),
             settings_hash: self.number(),
             address_hashes: vec![self.number()],
+            predecessor: self.maybe(Self::number),
             state_machine_version: self.maybe(|values| values.number() as u32),
             sent: Instant::from_nanos(self.number()),
             round_trip: Duration::from_nanos(self.number()),

@@ -59,7 +59,7 @@ impl JoinSettings {
     }
 
     /// Returns the configured addresses of other hosts.
-    fn peers(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &String> {
         let others = self.members.iter().filter(|member| member.id != self.id);
         let addresses = others.map(|member| &member.address).chain(&self.join_at);
         addresses.filter(|address| !is_same_address(address, &self.address))

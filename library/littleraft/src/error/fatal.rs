@@ -106,11 +106,12 @@ pub enum FatalCause {
         /// A member of the original cluster.
         peer: ReplicaId,
     },
-    /// The cluster from which this one was restored or recovered still has a leader.
+    /// The cluster from which this one was restored or recovered still has a leader, or an earlier
+    /// replacement of it does.
     #[error(
         "this cluster was restored or recovered, but replica {peer} of the cluster that it \
-         replaces is still working; decide which of the two to keep, stop all replicas of the \
-         other, and move their data aside"
+         replaces is still working, or was restored or recovered separately; decide which of the \
+         two to keep, stop all replicas of the other, and move their data aside"
     )]
     PredecessorRunning {
         /// A member of the old cluster.

@@ -18,6 +18,9 @@ pub enum StopReason {
         "this replica was removed from the cluster; to add it again, move its data directory aside"
     )]
     Removed,
+    /// The replica belonged to a group of `littleraft-groups`, which was deleted.
+    #[error("the group was deleted")]
+    Deleted,
     /// The replica has failed.
     #[error(transparent)]
     Failed(FatalError),
@@ -29,7 +32,7 @@ impl StopReason {
     pub fn fatal_cause(&self) -> Option<&FatalCause> {
         match self {
             Self::Failed(error) => Some(&error.0),
-            Self::Requested | Self::Removed => None,
+            Self::Requested | Self::Removed | Self::Deleted => None,
         }
     }
 

@@ -62,6 +62,10 @@ pub struct Status {
     pub membership: Arc<Membership>,
     #[serde(skip)]
     pub(crate) stored_membership: Arc<littleraft_core::Membership>,
+    #[serde(skip)]
+    pub(crate) is_settled: bool,
+    #[serde(skip)]
+    pub(crate) is_empty: bool,
     /// Whether this replica's role as a voter is committed. After adding or repairing a member,
     /// wait for this and for a [`leader`](Self::leader) before taking down another one.
     pub is_voter: bool,
@@ -165,6 +169,8 @@ impl Status {
         Self {
             id,
             cluster_id: None,
+            is_settled: false,
+            is_empty: false,
             is_voter: false,
             others_form_majority: false,
             revision: 0,
@@ -212,6 +218,18 @@ impl Status {
     #[doc(hidden)]
     pub fn stored_membership(&self) -> &littleraft_core::Membership {
         &self.stored_membership
+    }
+
+    /// Returns the membership if it is committed and no change is in progress.
+    #[doc(hidden)]
+    pub fn settled_membership(&self) -> Option<&littleraft_core::Membership> {
+        self.is_settled.then_some(&self.stored_membership)
+    }
+
+    /// Returns whether the replica waits for a cluster, and has no data at all.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.is_empty
     }
 }
 

@@ -10,6 +10,8 @@ use crate::state_machine::raw::RawStateMachine;
 const RELEASE: (u32, u32) = (0, 4);
 /// The first release that keeps the state machine version of a cluster.
 pub(crate) const VERSIONS_RELEASE: (u32, u32) = (0, 4);
+/// The first release that can delete a group.
+pub(crate) const DELETION_RELEASE: (u32, u32) = (0, 4);
 
 /// Sets the state machine version in the first membership of a cluster.
 pub fn set_initial_version(first: &mut Membership, version: u32) {

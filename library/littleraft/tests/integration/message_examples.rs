@@ -73,6 +73,7 @@ fn base() -> SnapshotMeta {
             min_release: Some((150, 151)),
             state_machine_version: None,
             predecessor: None,
+            is_deleted: None,
         },
         terms: vec![LogId::new(1, 2), LogId::new(5, 9)],
     }
@@ -246,6 +247,7 @@ fn joining() -> Vec<Body> {
         settings_hash: 112,
         address_hashes: vec![121, 122],
         state_machine_version: None,
+        predecessor: None,
         sent: Instant::from_nanos(119),
         round_trip: Duration::from_nanos(120),
         latency: Some(121),

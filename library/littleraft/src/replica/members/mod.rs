@@ -26,8 +26,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// including itself, and resolves like [`started`](Self::started).
     ///
     /// The cluster is bootstrapped as with [`Builder::members`](crate::Builder::members).
-    /// Idle replicas adopt the list, so one call on any of the members is enough. It has no effect
-    /// on a replica that is not idle.
+    /// Idle replicas adopt the list, so one call on any of the members is enough. A replica that
+    /// has a cluster only tries these addresses if the recorded ones fail.
     ///
     /// With several members, it is safe to call this at every start, because they only bootstrap a
     /// cluster if none of them has one. A sole member has nobody to consult, and would bootstrap a
