@@ -93,6 +93,15 @@ pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
     Ok(())
 }
 
+/// Returns whether an operation is empty. The API rejects those, so one in the log comes from a newer
+/// version, which has executed it.
+pub(super) fn has_unknown_operation(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|op| match &op.request {
+        Some(Request::RequestTxn(nested)) => has_unknown_operation(nested),
+        request => request.is_none(),
+    })
+}
+
 fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
     let ops = request.compare.len().max(request.success.len()).max(request.failure.len());
     let remaining = ops_max.checked_sub(ops).ok_or(Rejection::TooManyOps)?;

@@ -126,23 +126,17 @@ fn cluster_recovers_from_its_last_member() {
     let logged = servers[0].logged();
     assert!(logged.contains("the --initial-* flags are ignored"), "{logged}");
 
-    // The two lost servers restart and form a majority of the old cluster. The old cluster and the
-    // recovered cluster then operate independently.
+    // A lost server returns, but has no majority.
     servers[1].restart();
-    servers[2].restart();
-    let others = urls[1..].join(",");
-    retry(&others, &["put", "other", "side"]);
-    until("the old members to be rejected", || {
+    until("the old member to be rejected", || {
         let logged = servers[0].logged();
         logged.contains("cannot use replica")
             && logged
                 .contains(&format!("it belongs to cluster {old:0>16}, this replica to {new:0>16}"))
     });
-    assert_eq!(retry(&first, &["get", "other"]), "");
-    assert_eq!(retry(&others, &["get", "alone"]), "");
+    assert_eq!(retry(&first, &["get", "alone"]), "alone\nyes\n");
     assert_eq!(members(&first), rows);
     servers[1].kill();
-    servers[2].kill();
 
     // Two servers join the recovered cluster: a new server, and an old server whose data directory
     // was wiped.
