@@ -2,10 +2,12 @@
 //! write to both. A rival is the cluster that it replaces, or an earlier replacement of that one.
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{MemberId, Message, Raft};
+use littleraft_core::{MemberId, Message, Raft, ReplicaId};
 
 use super::Peers;
 use crate::error::FatalCause;
+
+const ANYONE: MemberId = MemberId { replica: ReplicaId(0), directory_id: 0 };
 
 impl Peers {
     /// Pings the peers in the settings of a sole leader. Each of them may have been restored alone
@@ -18,7 +20,7 @@ impl Peers {
         }
         for address in self.configured.clone() {
             let ping = Ping { target: own.address.clone(), source: address, ..Ping::default() };
-            self.probe(raft, MemberId::new(0, 0), &ping);
+            self.probe(raft, ANYONE, &ping);
         }
     }
 
@@ -29,13 +31,13 @@ impl Peers {
             return;
         }
         self.probe(raft, message.from, ping);
-        // The rival does not know the newer members, which could form a majority. The copies keep
-        // the recipient, so they are not forwarded again.
+        // The rival does not know the newer members, which could form a majority. The copies name
+        // no recipient, so they are not forwarded again.
         let own = raft.config().id.replica;
         if message.to.replica == own {
             for member in raft.membership().members.iter().filter(|member| member.id != own) {
                 let ping = Ping { target: member.address.clone(), ..ping.clone() };
-                let copy = Message { body: Body::Ping(ping.into()), ..message.clone() };
+                let copy = Message { to: ANYONE, body: Body::Ping(ping.into()), ..message.clone() };
                 self.network.send(&member.address, copy.into());
             }
         }
