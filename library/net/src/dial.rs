@@ -29,6 +29,10 @@ pub(crate) fn dial(
         Err(Failure::Rejected(Reason::PeerLacksTls)) if shared.security.allows_unauthenticated => {
             greet(link, shared, connect(link, shared)?, None)
         }
+        // A peer that is killed closes the connection too, but then refuses the next one.
+        Err(Failure::Rejected(Reason::PeerLacksTls)) => {
+            greet(link, shared, connect(link, shared)?, shared.security.tls.as_ref())
+        }
         result => result,
     }
 }

@@ -217,3 +217,17 @@ fn opt_out_connects_to_peers_with_and_without_tls() {
         }
     }
 }
+
+#[test]
+fn peer_that_is_killed_during_the_handshake_is_not_misconfigured() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path());
+    let one = start(listen_tls(tls(&authority.issue("one"), &authority)));
+    let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    one.send(&peer.local_addr().unwrap().to_string(), read(1, 2, 0));
+    let connection = peer.accept().unwrap();
+    drop(peer);
+    drop(connection);
+    one.wait_unreachable("refused", 1);
+    one.recorder.with(|record| assert!(record.rejected.is_empty(), "{:?}", record.rejected));
+}
