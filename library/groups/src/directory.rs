@@ -4,8 +4,11 @@
 //! lock                  held by the running process
 //! groups/7/data         the data directory of group 7
 //! groups/7/data.member  its member file
-//! removed/3             an empty file, which records that group 3 was removed from this host
+//! removed/3             the last `Departure` of group 3 from this host, in CBOR; empty in 0.3.0
 //! trash/3               the files of group 3, while they are being deleted
+//! restored/7            what the `restore` command has written, until it replaces `groups/7`
+//! restored/7/replaces   the cluster of its backup, little-endian, if only this group was restored
+//! kept/7/1              what the first such restore has replaced
 //! ```
 
 use std::io::{self, ErrorKind};
@@ -13,8 +16,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use littleraft::disk::{Disk, DiskLock};
+use littleraft_core::Identity;
+use littleraft_wal::Wal;
 
+use crate::departure::{Departure, End};
 use crate::error::Error;
+
+const FILE_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Directory {
     disk: Arc<dyn Disk>,
@@ -27,7 +35,7 @@ impl Directory {
         disk: Arc<dyn Disk>,
         root: &Path,
     ) -> Result<(Self, Box<dyn DiskLock>), Error> {
-        for dir in ["groups", "removed", "trash"].map(|name| root.join(name)) {
+        for dir in ["groups", "removed", "trash", "restored"].map(|name| root.join(name)) {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
         }
         let lock = disk.lock(&root.join("lock")).map_err(|error| match error.kind() {
@@ -56,25 +64,85 @@ impl Directory {
         self.exists(&self.path("groups", group))
     }
 
-    /// Returns whether the group was ever removed, even if it has since returned.
-    pub(crate) fn was_removed(&self, group: u64) -> Result<bool, Error> {
-        self.exists(&self.path("removed", group))
+    /// Returns the identity of a group's data directory, unless that is missing or unreadable.
+    pub(crate) fn identity(&self, group: u64) -> Option<Identity> {
+        // The replica reports such an error when it starts.
+        Wal::identity(&*self.disk, &self.data_dir(group)).ok().flatten()
     }
 
-    /// Deletes the files of a group. After a crash, it has either all its files or none.
-    pub(crate) fn remove(&self, group: u64) -> Result<(), Error> {
+    /// Returns the last departure of a group, even if it has since returned.
+    pub(crate) fn departure(&self, group: u64) -> Result<Option<Departure>, Error> {
+        let bytes = self.read(&self.path("removed", group))?;
+        // An empty or corrupt record still forbids a creation, but proves nothing.
+        Ok(bytes.map(|bytes| minicbor::decode(&bytes).unwrap_or_default()))
+    }
+
+    /// Records a departure, and deletes the files of the group, or keeps them after a restore.
+    /// After a crash, the group has either all its files or none.
+    pub(crate) fn remove(&self, group: u64, departure: &Departure) -> Result<(), Error> {
         let dir = self.path("groups", group);
+        let kept = self.path("kept", group);
         let trash = self.path("trash", group);
         let remove = || -> io::Result<()> {
-            self.disk.create(&self.path("removed", group))?.sync_data()?;
-            self.disk.sync_dir(&self.root.join("removed"))?;
+            let mut record = Vec::new();
+            minicbor::encode(departure, &mut record).expect("vector should grow");
+            self.disk.replace_file(&self.path("removed", group), &record)?;
+            match departure.end {
+                Some(End::Restored) if self.disk.device(&dir)?.is_none() => return Ok(()),
+                Some(End::Restored) => return self.move_dir(&dir, &self.unused_dir(&kept)?),
+                Some(End::Deleted) => self.disk.remove_dir(&kept)?,
+                None => {}
+            }
             self.disk.remove_dir(&trash)?;
-            self.disk.rename(&dir, &trash)?;
-            self.disk.sync_dir(&self.root.join("trash"))?;
-            self.disk.sync_dir(&self.root.join("groups"))?;
+            self.move_dir(&dir, &trash)?;
             self.disk.remove_dir(&trash)
         };
         remove().map_err(|error| Error::file("remove", &dir, error))
+    }
+
+    /// Returns the groups that have been restored, but not installed.
+    pub(crate) fn restored(&self) -> Result<Vec<u64>, Error> {
+        self.ids("restored")
+    }
+
+    pub(crate) fn is_restored(&self, group: u64) -> Result<bool, Error> {
+        self.exists(&self.path("restored", group))
+    }
+
+    /// Returns the cluster of the backup, if only this group has been restored.
+    pub(crate) fn replaced_cluster(&self, group: u64) -> Result<Option<u64>, Error> {
+        let bytes = self.read(&self.path("restored", group).join("replaces"))?;
+        Ok(bytes.and_then(|bytes| Some(u64::from_le_bytes(bytes.try_into().ok()?))))
+    }
+
+    pub(crate) fn install_restored(&self, group: u64) -> Result<(), Error> {
+        let restored = self.path("restored", group);
+        let moved = self.move_dir(&restored, &self.path("groups", group));
+        moved.map_err(|error| Error::file("install", &restored, error))
+    }
+
+    fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
+        match self.disk.read_file(path, FILE_BYTES_MAX) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::file("read", path, error)),
+        }
+    }
+
+    fn move_dir(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.rename(from, to)?;
+        [to, from]
+            .iter()
+            .filter_map(|path| path.parent())
+            .try_for_each(|dir| self.disk.sync_dir(dir))
+    }
+
+    /// Returns a new name within `parent`, which is created if necessary.
+    fn unused_dir(&self, parent: &Path) -> io::Result<PathBuf> {
+        self.disk.create_dir(parent)?;
+        let names = self.disk.list(parent)?;
+        let last = names.iter().filter_map(|name| name.parse::<u32>().ok()).max().unwrap_or(0);
+        Ok(parent.join((u64::from(last) + 1).to_string()))
     }
 
     fn ids(&self, name: &str) -> Result<Vec<u64>, Error> {
@@ -111,21 +179,21 @@ mod tests {
 
     #[test]
     fn removal_is_atomic_under_power_loss_at_every_operation() {
-        for (operations, seed) in (0..20).flat_map(|count| (0..20).map(move |seed| (count, seed))) {
+        for (operations, seed) in (0..30).flat_map(|count| (0..20).map(move |seed| (count, seed))) {
             let disk = SimDisk::default();
             for file in FILES {
                 disk.replace_file(&Path::new("/host/groups/7").join(file), b"data").unwrap();
             }
             let directory = open(&disk);
             disk.fail_after(operations, Failure::Power);
-            let is_done = directory.remove(7).is_ok();
-            assert!(is_done || operations < 19, "the last round should not be interrupted");
+            let is_done = directory.remove(7, &Departure::default()).is_ok();
+            assert!(is_done || operations < 29, "the last round should not be interrupted");
             disk.cut_power(&mut Random::new(seed));
 
             let directory = open(&disk);
             let files = disk.paths().into_iter().filter(|path| !path.starts_with("/host/removed"));
             if directory.groups().unwrap().is_empty() {
-                assert!(directory.was_removed(7).unwrap());
+                assert!(directory.departure(7).unwrap().is_some());
                 assert_eq!(files.count(), 0);
             } else {
                 assert!(!is_done);

@@ -20,15 +20,27 @@ pub enum Error {
     /// The group has no directory on this host.
     #[error("group {0} does not exist on this host")]
     NotFound(u64),
-    /// The group is running, or another thread is opening or removing it.
+    /// The group is running, or has not closed its files yet.
     #[error("group {0} is already in use on this host; stop its replica first")]
     InUse(u64),
-    /// The group was removed from this host, so a second bootstrap could split it.
+    /// The group exists, but was removed from this host.
     #[error(
-        "group {0} was removed from this host; use `open` to join it again, or another id for a \
+        "group {0} was removed from this host; add the host to it again, or use another id for a \
          new group"
     )]
     Removed(u64),
+    /// The group was deleted, and its id cannot be used again.
+    #[error("group {0} was deleted; use another id for a new group")]
+    Deleted(u64),
+    /// The deletion of a group has failed, or its outcome is unknown. It is safe to retry.
+    #[error("cannot delete group {group}: {source}")]
+    #[non_exhaustive]
+    Delete {
+        /// The group.
+        group: u64,
+        /// The reason.
+        source: MembersError,
+    },
     /// The process may not open enough files for another group.
     #[error("the process may open {limit} files, but its groups need {needed}; raise `ulimit -Hn`")]
     #[non_exhaustive]

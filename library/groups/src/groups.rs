@@ -6,23 +6,22 @@ use std::{io, path};
 
 use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{StartError, StopReason, TransferError};
-use littleraft::internal::{GroupSettings, Host, Latch, SharedLimits};
+use littleraft::internal::{Host, TaskKind};
+use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
-use littleraft::status::Event;
+use littleraft::status::{Event, Status};
 use littleraft::{Builder, Pending, Replica};
-use parking_lot::RwLock;
 
+use crate::delete::delete;
 use crate::directory::Directory;
 use crate::error::Error;
-use crate::limits;
+use crate::manager::manage;
 use crate::node::Node;
 use crate::options::Options;
+use crate::replicas::Replicas;
 use crate::runtime::Runtime;
-use crate::transport::{Endpoint, Link, Network, Report, tcp};
+use crate::transport::{Endpoint, Network, Report, tcp};
 use crate::upgrade::finish_upgrade;
-
-type Start<M> = Box<dyn Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync>;
-type Listeners = Arc<RwLock<Vec<Box<dyn Fn(u64, &Event) + Send + Sync>>>>;
 
 /// The groups of this host, each of which has an id and runs the state machine `M`.
 ///
@@ -34,16 +33,8 @@ pub struct Groups<M: RawStateMachine> {
 
 littleraft_core::impl_debug!(Groups<M: RawStateMachine>);
 
-struct Handle<M: RawStateMachine> {
-    options: Options,
-    node: Arc<Node<M>>,
-    directory: Directory,
-    limits: Arc<SharedLimits>,
-    /// The number of files that the process may open.
-    max_descriptors: u64,
-    start: Start<M>,
-    listeners: Listeners,
-}
+/// Stops the host when it is dropped.
+struct Handle<M: RawStateMachine>(Arc<Replicas<M>>);
 
 /// A host, as this host last saw it. See [`Groups::hosts`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +55,10 @@ pub struct HostStatus {
 }
 
 impl<M: RawStateMachine> Groups<M> {
-    /// Starts the threads of a host, and listens on its port. No group is opened yet.
+    /// Starts the threads of a host, and listens on its port.
+    ///
+    /// In the background, the host then opens the groups on its disk and those that list it, starts
+    /// failed ones again, and deletes its copy of those that have left.
     ///
     /// `start` is called with the id and the builder of each group that is created or opened, and
     /// must start its replica. It may change any setting, except for the members, the address, the
@@ -109,60 +103,70 @@ impl<M: RawStateMachine> Groups<M> {
         let endpoint = Endpoint::new(options.id, host.clone());
         let network = listen(endpoint.clone());
         endpoint.connect(network.map_err(|error| Error::io("cannot start the transport", error))?);
-        let handle = Handle {
-            options: options.clone(),
-            node: Node::start(host, endpoint, lock)?,
-            directory,
-            limits: limits::shared_limits(options),
-            max_descriptors,
-            start: Box::new(start),
-            listeners: Listeners::default(),
-        };
+        let present = directory.groups()?;
+        let node = Node::start(host.clone(), endpoint, lock)?;
+        let replicas = Replicas::new(options, node, directory, max_descriptors, Box::new(start));
+        let handle = Handle(Arc::new(replicas));
+        host.spawn_worker(TaskKind::Lifecycle, Box::pin(manage(handle.0.clone(), present)))
+            .map_err(|error| Error::io("cannot spawn a thread", error))?;
         Ok(Self { handle: Arc::new(handle) })
     }
 
-    /// Starts a group with these initial members, each of which is the id and the address of a host.
+    /// Creates a group with these initial members, each of which is the id and the address of a
+    /// host. Call it on any one of them, and the others follow.
     ///
-    /// As with [`Builder::members`], the group is bootstrapped once all of them have made the same
-    /// call, and a group that already exists resumes. This method never waits for another host.
+    /// The group starts once all of them are up, for which [`Replica::started`] and all requests
+    /// wait. This method does not.
+    ///
+    /// It is safe to repeat the call, which returns the existing replica, as long as one of the
+    /// listed hosts has or has had the group on its current disk. Otherwise, it creates a second
+    /// group with the same id.
     ///
     /// # Errors
-    /// Returns the errors of [`open`](Self::open), and [`Error::Removed`] if the group has been
-    /// removed from this host.
+    /// Returns the errors of [`open`](Self::open), and [`Error::Removed`] or [`Error::Deleted`] if
+    /// the group has left this host.
     pub fn create(
         &self,
         group: u64,
         members: impl IntoIterator<Item = (u64, impl ToString)>,
     ) -> Result<Replica<M>, Error> {
-        let Handle { directory, options, .. } = &*self.handle;
-        let link = self.reserve(group)?;
-        let builder = Replica::builder(options.id);
-        if !directory.was_removed(group)? {
-            self.launch(group, link, builder.members(members).address(&options.address))
-        } else if directory.contains(group)? {
-            self.launch(group, link, builder.idle(&options.address))
-        } else {
-            Err(Error::Removed(group))
-        }
+        let members = members.into_iter().map(|(id, address)| (id, address.to_string()));
+        self.replicas().create(group, members.collect())
     }
 
-    /// Starts a group that [exists on this host](Self::list), or that [lists it](Self::missing) as
-    /// a member. Any other group waits until it [adds](Replica::change_members) this host.
+    /// Returns this host's replica of a group if it can serve requests, or `None` if another host
+    /// must. Call it for each request, because the host replaces a replica that has failed.
+    pub fn route(&self, group: u64) -> Option<Replica<M>> {
+        self.get(group).ok().filter(|replica| can_serve(&replica.status()))
+    }
+
+    /// Deletes a group and its data on all hosts. Call it on any host that has the group. A host
+    /// that is down deletes its copy when it returns, and the id cannot be used again.
     ///
     /// # Errors
-    /// Returns an error if the group is running, if its replica refuses to start, or if the process
-    /// may not open enough files. The other groups are not affected.
-    pub fn open(&self, group: u64) -> Result<Replica<M>, Error> {
-        let Options { id, address, .. } = &self.handle.options;
-        self.launch(group, self.reserve(group)?, Replica::builder(*id).idle(address))
+    /// Returns [`Error::Delete`] if the group has no quorum, and the errors of [`get`](Self::get).
+    /// It is safe to retry.
+    pub fn delete(&self, group: u64) -> Pending<(), Error> {
+        self.node().spawn_request(delete(self.replicas().clone(), group))
     }
 
-    /// Returns the replica of a group. It may have stopped, in which case its status shows why.
+    /// Returns the replica of a group, and starts it unless it is running. The host does that by
+    /// itself, except for a replica that you have stopped or [removed](Self::remove). A group that
+    /// has never had this host waits until it [adds](Replica::change_members) it.
+    ///
+    /// # Errors
+    /// Returns an error if the replica is still stopping, if it refuses to start, or if the process
+    /// may not open enough files. The other groups are not affected.
+    pub fn open(&self, group: u64) -> Result<Replica<M>, Error> {
+        self.replicas().open(group)
+    }
+
+    /// Returns the replica of a group in any state, for example to read its status.
     ///
     /// # Errors
     /// Returns [`Error::NotOpen`], or the error with which the replica has refused to start.
     pub fn get(&self, group: u64) -> Result<Replica<M>, Error> {
-        self.handle.node.get(group)
+        self.node().get(group)
     }
 
     /// Returns the groups that have a directory on this host, open or not, in ascending order.
@@ -170,19 +174,16 @@ impl<M: RawStateMachine> Groups<M> {
     /// # Errors
     /// Returns an error if the directory cannot be read.
     pub fn list(&self) -> Result<Vec<u64>, Error> {
-        self.handle.directory.groups()
+        self.replicas().directory.groups()
     }
 
-    /// Returns the groups that list this host as a member but have no directory on it, because the
-    /// host has just been added to them, or has lost its disk. [Open](Self::open) them, so that they
-    /// copy their data from the other members.
-    ///
-    /// A group appears within about two seconds, provided that it has a leader.
+    /// Returns the groups that have a leader and list this host, but have no directory on it. The
+    /// host opens them at once, unless that fails or you have [removed](Self::remove) them.
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read.
     pub fn missing(&self) -> Result<Vec<u64>, Error> {
-        let mut groups = self.handle.node.endpoint.unknown_groups();
+        let mut groups = self.node().endpoint.absent_groups();
         if !groups.is_empty() {
             let present = self.list()?;
             groups.retain(|group| present.binary_search(group).is_err());
@@ -190,28 +191,27 @@ impl<M: RawStateMachine> Groups<M> {
         Ok(groups)
     }
 
-    /// Deletes this host's copy of a group, whose files must be closed. Wait for
-    /// [`Replica::stop`] first, even if the replica has stopped because it was removed.
+    /// Deletes only this host's copy of a group, for example of one that has no quorum and so cannot
+    /// be [deleted](Self::delete). Wait for [`Replica::stop`] first.
     ///
-    /// The deletion is atomic, even across a crash. Afterward, this host can only
-    /// [`open`](Self::open) the group, so that it never bootstraps a second group with the same id.
+    /// The deletion is atomic, even across a crash. The host takes a new copy only if you
+    /// [`open`](Self::open) the group, or add the host to it again.
     ///
     /// # Errors
-    /// Returns an error if the group is running or does not exist, or if the disk fails.
+    /// Returns an error if the group is running or was never on this host, or if the disk fails.
     pub fn remove(&self, group: u64) -> Result<(), Error> {
-        let Handle { node, directory, .. } = &*self.handle;
-        let _reservation = self.reserve(group)?;
-        if !directory.contains(group)? {
-            return Err(Error::NotFound(group));
-        }
-        directory.remove(group)?;
-        node.forget(group);
-        Ok(())
+        self.replicas().remove(group)
+    }
+
+    /// Returns whether a group has recently shown a leader, even if it does not run on this host.
+    #[doc(hidden)]
+    pub fn has_leader(&self, group: u64) -> bool {
+        self.node().leaders.has_leader(group) || self.node().endpoint.is_absent(group)
     }
 
     /// Returns this host, followed by the others with which it shares a group.
     pub fn hosts(&self) -> Vec<HostStatus> {
-        let Handle { node, options, .. } = &*self.handle;
+        let Replicas { node, options, .. } = &**self.replicas();
         let status = |id, address, is_up, report: Report| HostStatus {
             id,
             address,
@@ -235,18 +235,14 @@ impl<M: RawStateMachine> Groups<M> {
     /// Returns [`TransferError::TimedOut`] if the host still leads a group after 25 seconds, not
     /// counting groups without another voter. The host keeps trying.
     pub fn drain(&self) -> Pending<(), TransferError> {
-        let node = self.handle.node.clone();
+        let node = self.node().clone();
         node.is_draining.store(true, Ordering::Relaxed);
-        let outcome = Latch::new();
-        let pending = outcome.wait();
-        // If the host has stopped, dropping the task fails the request.
-        drop(self.handle.node.spawn(async move { outcome.set(node.until_drained().await) }));
-        pending
+        self.node().spawn_request(async move { node.until_drained().await })
     }
 
     /// Ends a [drain](Self::drain), so that this host receives its share of the leaders again.
     pub fn resume(&self) {
-        self.handle.node.is_draining.store(false, Ordering::Relaxed);
+        self.node().is_draining.store(false, Ordering::Relaxed);
     }
 
     /// [Finishes the upgrade](Replica::finish_upgrade) of every group that exists on this host. Call
@@ -258,34 +254,29 @@ impl<M: RawStateMachine> Groups<M> {
     /// does not respond. Otherwise, returns the error of the first group that has failed or is not
     /// open, and upgrades the others nevertheless. It is safe to retry.
     pub fn finish_upgrade(&self) -> Pending<(), Error> {
-        let node = self.handle.node.clone();
+        let node = self.node().clone();
         let groups = self.list();
-        let outcome = Latch::new();
-        let pending = outcome.wait();
-        let task = async move { finish_upgrade(&node, groups?).await };
-        // If the host has stopped, dropping the task fails the request.
-        drop(self.handle.node.spawn(async move { outcome.set(task.await) }));
-        pending
+        self.node().spawn_request(async move { finish_upgrade(&node, groups?).await })
     }
 
     /// Calls `listener` for each event of each group, like [`Builder::observer`]. It must neither
     /// block nor call this method.
     pub fn observe(&self, listener: impl Fn(u64, &Event) + Send + Sync + 'static) {
-        self.handle.listeners.write().push(Box::new(listener));
+        self.replicas().listeners.write().push(Box::new(listener));
     }
 
     /// Announces the port of this host's admin endpoint to the other [hosts](Self::hosts).
     pub fn set_admin_port(&self, port: u16) {
-        *self.handle.node.admin_port.lock() = Some(port);
+        *self.node().admin_port.lock() = Some(port);
     }
 
     /// Stops all groups, each of which first transfers its leadership. The result is ready once the
     /// port and all files have been released.
     ///
     /// # Errors
-    /// Returns the reason if a group has failed, now or earlier.
+    /// Returns the reason if a group has failed, and has not been started again.
     pub fn stop(&self) -> Pending<(), StopReason> {
-        self.handle.node.request_stop();
+        self.node().request_stop();
         self.stopped()
     }
 
@@ -294,42 +285,29 @@ impl<M: RawStateMachine> Groups<M> {
     /// # Errors
     /// See [`stop`](Self::stop).
     pub fn stopped(&self) -> Pending<(), StopReason> {
-        self.handle.node.stopped.wait()
+        self.node().stopped.wait()
     }
 
-    /// Returns the group's link, which keeps any other thread from opening or removing the group.
-    fn reserve(&self, group: u64) -> Result<Link, Error> {
-        let link = self.handle.node.endpoint.link(group)?;
-        // In this order, a concurrent stop either waits for the link or is noticed here.
-        self.handle.node.check_running()?;
-        Ok(link)
+    fn replicas(&self) -> &Arc<Replicas<M>> {
+        &self.handle.0
     }
 
-    fn launch(&self, group: u64, link: Link, builder: Builder<M>) -> Result<Replica<M>, Error> {
-        let handle = &*self.handle;
-        let _span = tracing::error_span!(parent: None, "group", group).entered();
-        let settings = GroupSettings {
-            host: handle.node.host.clone(),
-            limits: handle.limits.clone(),
-            tuning: limits::tuning(),
-            data_dir: handle.directory.data_dir(group),
-        };
-        let leaders = handle.node.leaders.clone();
-        let listeners = handle.listeners.clone();
-        // The link stays reserved until the outcome is recorded, even if the replica fails earlier.
-        let builder = builder.group(settings).cluster(link.clone()).timing(limits::TIMING);
-        let builder = builder.observer(move |event| {
-            leaders.observe(group, event);
-            listeners.read().iter().for_each(|listener| listener(group, event));
-        });
-        let started =
-            limits::check_descriptors(handle.max_descriptors, handle.node.endpoint.link_count())
-                .and_then(|()| {
-                    (handle.start)(group, builder).map_err(|source| Error::Start { group, source })
-                });
-        handle.node.insert(group, &started)?;
-        started
+    fn node(&self) -> &Arc<Node<M>> {
+        &self.handle.0.node
     }
+}
+
+fn can_serve(status: &Status) -> bool {
+    let is_read_replica =
+        |own: &Member| own.role == Role::Learner && own.next_role == Some(own.role);
+    let has_role =
+        status.is_voter || status.membership.member(status.id).is_some_and(is_read_replica);
+    // Requests wait for an election, but not for a replica that is cut off.
+    let is_connected = status.leader.is_some()
+        || status.since_last_contact.is_some_and(|time| time < 2 * status.election_timeout);
+    let is_repairing = status.repair.as_ref().is_some_and(|repair| repair.finished_at.is_none());
+    let is_working = status.stopped.is_none() && status.apply_error.is_none() && !is_repairing;
+    has_role && is_connected && is_working && !status.is_witness()
 }
 
 impl<M: RawStateMachine> Clone for Groups<M> {
@@ -340,7 +318,7 @@ impl<M: RawStateMachine> Clone for Groups<M> {
 
 impl<M: RawStateMachine> Drop for Handle<M> {
     fn drop(&mut self) {
-        self.node.request_stop();
+        self.0.node.request_stop();
     }
 }
 

@@ -13,19 +13,24 @@
 //! #     type Response = u64;
 //! #     fn apply(&mut self, add: u64, _: &Context) -> u64 { self.0 += add; self.0 }
 //! # }
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use littleraft::membership::MemberChange;
 //! use littleraft_groups::{Groups, Options};
 //!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // The other two processes differ only in their ids and addresses.
+//! // The other processes differ only in their ids and addresses.
 //! let mut options = Options::new(1, "10.0.0.1:7001", "data");
 //! options.tls = Some(littleraft::config::Tls::from_secret_file("cluster-secret"));
 //! let groups = Groups::start(options, |_, builder| builder.start(Counter::default))?;
+//!
 //! let hosts = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
-//! for group in 0..64 {
-//!     groups.create(group, hosts)?;
+//! groups.create(7, hosts)?.propose(1).wait()?;
+//!
+//! if let Some(replica) = groups.route(7) {
+//!     replica.propose(1).wait()?;
+//!     replica.change_members(MemberChange::new().replace(3, 4, "10.0.0.4:7001")).wait()?;
 //! }
-//! // The application decides which group a request belongs to.
-//! groups.get(7)?.propose(1).wait()?;
+//!
+//! groups.delete(7).wait()?;
 //! # Ok(())
 //! # }
 //! ```
@@ -33,6 +38,17 @@
 //! **Start with the guide [Shard a service]**, which also explains when one group is enough.
 //!
 //! [Shard a service]: https://docs.rs/littleraft/latest/littleraft/guide/sharding/
+//!
+//! # Limits
+//!
+//! - A group caches 128 KiB of entries, and has up to 1 MiB in flight to each follower.
+//! - Its log files are preallocated, and grow from 128 KiB to 4 MiB each.
+//! - A host needs 256 file descriptors, 16 per group, and one more for each 4 MiB of a log beyond
+//!   about 32 MiB. It rejects a group whose first 16 would exceed the hard limit (`ulimit -Hn`).
+//! - If only one group's leader fails, the failover can take the full election timeout of 3 s.
+//! - A slow `apply` does not make a host give up its leaders.
+//! - Each log line has a `group` span. Each group logs its own elections, so a failed host causes
+//!   many lines.
 //!
 //! # Features
 //!
@@ -47,11 +63,15 @@
 //! |---|---|
 //! | `groups` | Each method that the application calls. |
 //! | `upgrade` | Raises the state machine version of all groups. |
+//! | `delete` | Deletes a group through its log. |
+//! | `manager` | The loop that decides which groups a host runs. |
+//! | `replicas` | Opens and discards replicas. |
 //! | `node` | The state of a running host, and its background task. |
 //! | `leaders` | Spreads the leaders over the hosts. |
 //! | `transport` | The shared connections, and the detection of failed hosts. |
 //! | `runtime` | The shared threads and timers. |
 //! | `directory` | The files of a host. |
+//! | `departure` | The record of a group that has left a host. |
 //! | `limits` | The resource limits per group and per process. |
 //! | `options` | The settings. |
 //! | `error` | The errors. |
@@ -60,13 +80,17 @@
 // Labels the items that need a feature.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod delete;
+mod departure;
 mod directory;
 mod error;
 mod groups;
 mod leaders;
 mod limits;
+mod manager;
 mod node;
 mod options;
+mod replicas;
 mod runtime;
 mod transport;
 mod upgrade;

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join_all, select};
-use littleraft::Replica;
 use littleraft::disk::DiskLock;
 use littleraft::error::{StopReason, TransferError};
-use littleraft::internal::{Host, Latch, TaskKind};
+use littleraft::internal::{Host, Latch, RequestError, TaskKind};
 use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
+use littleraft::{Pending, Replica};
 use parking_lot::{Mutex, RwLock};
 
 use crate::error::Error;
@@ -67,6 +67,16 @@ impl<M: RawStateMachine> Node<M> {
         self.replicas.read().get(&group).cloned().unwrap_or(Err(Error::NotOpen(group)))
     }
 
+    /// Returns the replica of a group, unless it has stopped.
+    pub(crate) fn running(&self, group: u64) -> Option<Replica<M>> {
+        self.get(group).ok().filter(|replica| replica.status().stopped.is_none())
+    }
+
+    /// Returns the groups that have no leader here, including the stopped ones, in ascending order.
+    pub(crate) fn without_leader(&self) -> Vec<u64> {
+        self.leaders.without_leader(self.replicas.read().keys().copied())
+    }
+
     /// Records the outcome of a group's start. If the host is stopping, so does the replica.
     pub(crate) fn insert(
         &self,
@@ -81,6 +91,7 @@ impl<M: RawStateMachine> Node<M> {
 
     pub(crate) fn forget(&self, group: u64) {
         self.replicas.write().remove(&group);
+        self.leaders.forget(group);
     }
 
     pub(crate) fn check_running(&self) -> Result<(), Error> {
@@ -97,6 +108,7 @@ impl<M: RawStateMachine> Node<M> {
             is_draining: self.is_draining.load(Ordering::Relaxed) || self.check_running().is_err(),
             admin_port: *self.admin_port.lock(),
             version: Some(M::VERSION),
+            unreachable: Some(self.endpoint.unreachable()),
             ..self.leaders.report()
         }
     }
@@ -106,6 +118,19 @@ impl<M: RawStateMachine> Node<M> {
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), Error> {
         self.host.spawn(TaskKind::Raft, Box::new(|| Box::pin(task))).map_err(|_| Error::Stopped)
+    }
+
+    /// Runs a task that may block on the disk, and returns its outcome.
+    pub(crate) fn spawn_request<E: RequestError + Clone + Sync>(
+        &self,
+        task: impl Future<Output = Result<(), E>> + Send + 'static,
+    ) -> Pending<(), E> {
+        let outcome = Latch::new();
+        let pending = outcome.wait();
+        let task = Box::pin(async move { outcome.set(task.await) });
+        // If the host has stopped, dropping the task fails the request.
+        drop(self.host.spawn_worker(TaskKind::Lifecycle, task));
+        pending
     }
 
     /// Waits until this host leads no group that another member could lead.
@@ -145,13 +170,13 @@ impl<M: RawStateMachine> Node<M> {
         loop {
             tick += 1;
             let report = self.report();
-            self.endpoint.tick(report);
+            self.endpoint.tick(&report);
             let peers = self.endpoint.peers();
             if tick % BALANCE_TICKS == 0 {
                 self.leaders.sample_latency(&peers);
             }
             if tick % BALANCE_TICKS == 0 || self.is_draining.load(Ordering::Relaxed) {
-                balancer.balance(report, &peers, self.led(), &*self.host);
+                balancer.balance(self.endpoint.id, report, &peers, self.led(), &*self.host);
             }
             self.sleep(TICK).await;
         }
@@ -172,7 +197,7 @@ impl<M: RawStateMachine> Node<M> {
         self.leaders.groups().into_iter().filter_map(|group| Some((group, self.get(group).ok()?)))
     }
 
-    async fn sleep(&self, delay: Duration) {
+    pub(crate) async fn sleep(&self, delay: Duration) {
         self.host.sleep_until(self.host.monotonic() + delay).await;
     }
 }

@@ -31,7 +31,7 @@ fn check_hosts<M: RawStateMachine>(node: &Node<M>) -> Result<(), Error> {
 
 async fn finish_group<M: RawStateMachine>(node: &Node<M>, group: u64) -> Result<(), Error> {
     let replica = node.get(group)?;
-    if replica.status().stopped == Some(StopReason::Removed) {
+    if matches!(replica.status().stopped, Some(StopReason::Removed | StopReason::Deleted)) {
         return Ok(());
     }
     let finished = replica.finish_upgrade();

@@ -13,6 +13,7 @@ use littleraft::{Pending, Replica};
 use littleraft_core::Instant;
 
 use super::latency::is_slow;
+use super::links::BrokenLinks;
 use crate::transport::{PeerStatus, Report};
 
 /// The number of concurrent transfers, each of which briefly delays its group's commands.
@@ -33,30 +34,55 @@ impl Balancer {
     /// Starts the transfers that are due, among the groups that this host has `led`.
     pub(crate) fn balance<M: RawStateMachine>(
         &mut self,
+        id: u64,
         own: Report,
         peers: &BTreeMap<u64, PeerStatus>,
         led: impl Iterator<Item = (u64, Replica<M>)>,
         host: &dyn Host,
     ) {
         self.collect_results(host.monotonic());
+        let links = BrokenLinks::new(id, &own, peers);
         let mut round = Round::new(own, peers, || host.random());
-        if !own.is_draining {
+        if !round.own.is_draining {
             let busy = self.transfers.values().map(|(to, _)| to);
             for id in busy.chain(self.backoffs.keys()) {
                 round.targets.remove(id);
             }
         }
         for (group, replica) in led {
-            if self.transfers.len() >= TRANSFERS_MAX || round.targets.is_empty() {
+            if self.transfers.len() >= TRANSFERS_MAX || round.targets.is_empty() && links.is_empty()
+            {
                 break;
             }
-            if !self.transfers.contains_key(&group)
-                && let Some(to) = round.choose_target(&replica.status())
-            {
+            if self.transfers.contains_key(&group) {
+                continue;
+            }
+            let status = replica.status();
+            let better = self.better_connected(&status, peers, &links);
+            if let Some(to) = better.or_else(|| round.choose_target(&status, &links)) {
                 round.record_transfer(to);
                 self.transfers.insert(group, (to, replica.transfer_leadership(Some(to.into()))));
             }
         }
+    }
+
+    /// Returns a follower that more members of the group can reach than this leader.
+    fn better_connected(
+        &self,
+        status: &Status,
+        peers: &BTreeMap<u64, PeerStatus>,
+        links: &BrokenLinks,
+    ) -> Option<u64> {
+        // A host with 0.3.0 does not report its links.
+        let is_candidate = |peer: &PeerStatus| {
+            peer.is_up && !peer.report.is_draining && peer.report.unreachable.is_some()
+        };
+        let is_available =
+            |id: &u64| !self.backoffs.contains_key(id) && peers.get(id).is_some_and(is_candidate);
+        let best = successors(status, false)
+            .filter(is_available)
+            .min_by_key(|id| links.cut_off(*id, status))?;
+        (links.cut_off(best, status) < links.cut_off(status.id.0, status)).then_some(best)
     }
 
     fn collect_results(&mut self, now: Instant) {
@@ -90,7 +116,8 @@ impl Round {
         let available = || peers.values().filter(|peer| peer.is_up && !peer.report.is_draining);
         // Each host is compared with the fastest, because leaders could circle between three hosts
         // that were compared in pairs.
-        let reports = available().map(|peer| peer.report).chain((!own.is_draining).then_some(own));
+        let reports =
+            available().map(|peer| &peer.report).chain((!own.is_draining).then_some(&own));
         let fastest = reports.map(|report| report.max_latency).min().unwrap_or_default();
         let is_leaving = own.is_draining || is_slow(own.min_latency, fastest);
         let hosts = available().count() as u64 + 1;
@@ -104,29 +131,21 @@ impl Round {
         };
         let is_suitable =
             |peer: &&PeerStatus| own.is_draining || !is_slow(peer.report.max_latency, fastest);
-        let mut round = Self {
-            own,
-            is_leaving,
-            targets: available().filter(is_suitable).map(target).collect(),
-        };
+        let targets = available().filter(is_suitable).map(target).collect();
+        let mut round = Self { own, is_leaving, targets };
         round.remove_full_targets();
         round
     }
 
-    /// Returns the follower with the fewest leaders that could take over without delay.
-    fn choose_target(&self, status: &Status) -> Option<u64> {
+    /// Returns the suitable follower with the fewest leaders.
+    fn choose_target(&self, status: &Status, links: &BrokenLinks) -> Option<u64> {
         // The next leader would have to start the snapshot transfer again.
         if !self.is_leaving && status.followers.iter().any(|follower| follower.needs_snapshot) {
             return None;
         }
-        let priority = |id| status.membership.member(id).map(|member| member.priority);
-        let is_suitable = |follower: &&Follower| {
-            follower.is_eligible_to_lead
-                && follower.durable >= status.committed
-                // A leader with a lower priority would only return the leadership.
-                && (self.own.is_draining || priority(follower.id) >= priority(status.id))
-        };
-        let ids = status.followers.iter().filter(is_suitable).map(|follower| follower.id.0);
+        let cut_off = links.cut_off(status.id.0, status);
+        let ids = successors(status, self.own.is_draining)
+            .filter(|id| self.own.is_draining || links.cut_off(*id, status) <= cut_off);
         ids.filter_map(|id| Some((self.targets.get(&id)?.leaders, id))).min().map(|(_, id)| id)
     }
 
@@ -145,4 +164,16 @@ impl Round {
                 && (self.is_leaving || self.own.leaders.saturating_sub(target.leaders) > 1)
         });
     }
+}
+
+/// Returns the followers that could take over without delay.
+fn successors(status: &Status, is_draining: bool) -> impl Iterator<Item = u64> {
+    let priority = |id| status.membership.member(id).map(|member| member.priority);
+    let is_suitable = move |follower: &&Follower| {
+        follower.is_eligible_to_lead
+            && follower.durable >= status.committed
+            // A leader with a lower priority would only return the leadership.
+            && (is_draining || priority(follower.id) >= priority(status.id))
+    };
+    status.followers.iter().filter(is_suitable).map(|follower| follower.id.0)
 }

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | 0 | A [`HostHeartbeat`], in CBOR |
 //! | 1 | Any number of messages, each after its group (`u64`) and its length (`u32`), little-endian |
+//!
+//! A message that starts with 255 is a [`Notice`] in CBOR, which 0.3.0 discards as undecodable.
 
 use std::time::Duration;
 
@@ -11,11 +13,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError, Instant, Message};
 use minicbor::{Decode, Encode};
 
+use crate::departure::Notice;
+
 const HEARTBEAT: u8 = 0;
 const MESSAGES: u8 = 1;
+const NOTICE: u8 = 255;
 
 /// The heartbeat of a host.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
 pub(super) struct HostHeartbeat {
     #[n(0)]
     pub(super) host: u64,
@@ -34,7 +39,7 @@ pub(super) struct HostHeartbeat {
 }
 
 /// The status that a host sends to its peers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
 pub(crate) struct Report {
     /// The number of groups that it leads.
     #[n(0)]
@@ -51,6 +56,9 @@ pub(crate) struct Report {
     /// The version of its state machine.
     #[n(5)]
     pub(crate) version: Option<u32>,
+    /// The hosts whose heartbeats it misses.
+    #[n(6)]
+    pub(crate) unreachable: Option<Vec<u64>>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -61,7 +69,7 @@ pub(super) enum Frame {
 }
 
 impl HostHeartbeat {
-    pub(super) fn to_frame(self) -> Vec<u8> {
+    pub(super) fn to_frame(&self) -> Vec<u8> {
         let mut frame = vec![HEARTBEAT];
         minicbor::encode(self, &mut frame).expect("vector should grow");
         frame
@@ -70,13 +78,28 @@ impl HostHeartbeat {
 
 /// Appends a message to a frame, which may be empty.
 pub(super) fn append(frame: &mut BytesMut, group: u64, message: &Message) {
+    append_with(frame, group, |frame| Codec::encode(message, frame));
+}
+
+pub(super) fn append_notice(frame: &mut BytesMut, group: u64, notice: &Notice) {
+    let mut bytes = vec![NOTICE];
+    minicbor::encode(notice, &mut bytes).expect("vector should grow");
+    append_with(frame, group, |frame| frame.put_slice(&bytes));
+}
+
+/// Returns `None` for any other message, including a kind of notice that is too new.
+pub(super) fn decode_notice(message: &[u8]) -> Option<Notice> {
+    minicbor::decode(message.strip_prefix(&[NOTICE])?).ok()
+}
+
+fn append_with(frame: &mut BytesMut, group: u64, encode: impl FnOnce(&mut BytesMut)) {
     if frame.is_empty() {
         frame.put_u8(MESSAGES);
     }
     frame.put_u64_le(group);
     frame.put_u32_le(0);
     let start = frame.len();
-    Codec::encode(message, frame);
+    encode(frame);
     let length = u32::try_from(frame.len() - start).expect("message should be smaller than 4 GiB");
     frame[start - size_of::<u32>()..start].copy_from_slice(&length.to_le_bytes());
 }
@@ -143,16 +166,28 @@ mod tests {
             max_latency: Duration::from_millis(7),
             admin_port: Some(8),
             version: None,
+            unreachable: None,
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };
-        let expected = [Frame::HostHeartbeat(heartbeat), decode(&two_messages()).unwrap()];
+        let expected = [Frame::HostHeartbeat(heartbeat.clone()), decode(&two_messages()).unwrap()];
         let create = || format!("{}\n{}\n", to_hex(&heartbeat.to_frame()), to_hex(&two_messages()));
         for fixture in release_texts("frames", create) {
             let frames: Vec<_> =
                 fixture.lines().map(|line| decode(&from_hex(line)).unwrap()).collect();
             assert_eq!(frames, expected);
         }
+    }
+
+    #[test]
+    fn notice_is_not_mistaken_for_a_message() {
+        let notice = Notice::Departure(Default::default());
+        let mut frame = BytesMut::new();
+        append_notice(&mut frame, 7, &notice);
+        let Ok(Frame::Messages(messages)) = decode(&frame) else { panic!("{frame:?}") };
+        assert_eq!(decode_notice(&messages[0].1), Some(notice));
+        assert!(Message::from_bytes(messages[0].1.clone()).is_err());
+        assert_eq!(decode_notice(&message().to_bytes()), None);
     }
 
     #[test]

@@ -2,24 +2,25 @@
 //!
 //! Each group sends through its [`Link`] into the outbox (`outbox.rs`), whose frames (`frame.rs`)
 //! go to the [`Network`] (`tcp.rs`). The [`Endpoint`] passes incoming messages to their groups, and
-//! reports failed hosts to all of them (`peers.rs`).
+//! reports failed hosts to all of them (`peers.rs`). The manager receives the messages that concern
+//! the life of a group (`signals.rs`).
 
 mod frame;
 mod outbox;
 mod peers;
+mod signals;
 pub(crate) mod tcp;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft::Cluster;
 use littleraft::internal::{Host, yield_now};
 use littleraft::transport::{Inbox, Message, MessageClass};
+use littleraft_core::DecodeError;
 use littleraft_core::message::Body;
-use littleraft_core::{DecodeError, Instant};
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::frame::Report;
@@ -27,12 +28,10 @@ use self::frame::{Frame, HostHeartbeat};
 use self::outbox::Outbox;
 use self::peers::{Failure, Peers, Reason};
 pub(crate) use self::peers::{PeerStatus, TICK};
+use self::signals::Signals;
+pub(crate) use self::signals::{Call, Signal};
+use crate::departure::Notice;
 use crate::error::Error;
-
-/// How long a group counts as unknown after its last ping. A member that does not respond is pinged
-/// about once per second.
-const PING_LIFETIME: Duration = Duration::from_secs(3);
-const UNKNOWN_GROUPS_MAX: usize = 100_000;
 
 /// Carries frames to other hosts, and passes their frames to an [`Endpoint`].
 pub trait Network: Send + Sync {
@@ -42,16 +41,22 @@ pub trait Network: Send + Sync {
 
 /// The end of all connections on one host.
 pub struct Endpoint {
-    id: u64,
+    pub(crate) id: u64,
     process: u64,
     host: Arc<dyn Host>,
     network: RwLock<Option<Box<dyn Network>>>,
-    /// The groups that have a link. One that is being opened or removed has no inbox.
-    inboxes: RwLock<BTreeMap<u64, Option<Inbox>>>,
+    /// The groups that have a link.
+    inboxes: RwLock<BTreeMap<u64, Route>>,
     outbox: Outbox,
     peers: Mutex<Peers>,
-    /// The groups without a link that list this host, each with the time of its last ping.
-    unknown: Mutex<BTreeMap<u64, Instant>>,
+    signals: Mutex<Signals>,
+}
+
+struct Route {
+    /// A group that is being opened or removed has none.
+    inbox: Option<Inbox>,
+    /// Whether the replica may take part in the creation of its group.
+    may_create: bool,
 }
 
 littleraft_core::impl_debug!(Endpoint { id });
@@ -99,7 +104,7 @@ impl Endpoint {
             inboxes: RwLock::default(),
             outbox: Outbox::default(),
             peers: Mutex::default(),
-            unknown: Mutex::default(),
+            signals: Mutex::default(),
         })
     }
 
@@ -121,8 +126,7 @@ impl Endpoint {
         if inboxes.contains_key(&group) {
             return Err(Error::InUse(group));
         }
-        inboxes.insert(group, None);
-        self.unknown.lock().remove(&group);
+        inboxes.insert(group, Route { inbox: None, may_create: true });
         Ok(Link(Arc::new(Registration { endpoint: self.clone(), group })))
     }
 
@@ -130,9 +134,30 @@ impl Endpoint {
         self.inboxes.read().len()
     }
 
-    /// Returns the groups that list this host as a member, but have no link.
-    pub(crate) fn unknown_groups(&self) -> Vec<u64> {
-        self.unknown.lock().keys().copied().collect()
+    /// Returns the working groups that list this host, but have recently not run on it.
+    pub(crate) fn absent_groups(&self) -> Vec<u64> {
+        self.signals.lock().absent()
+    }
+
+    pub(crate) fn is_absent(&self, group: u64) -> bool {
+        self.signals.lock().is_absent(group)
+    }
+
+    pub(crate) fn take_signals(&self) -> Vec<(u64, Signal)> {
+        self.signals.lock().take()
+    }
+
+    pub(crate) fn notify(&self, address: &str, group: u64, notice: &Notice) {
+        self.outbox.push_notice(address, group, notice);
+    }
+
+    /// Returns each address that a group has recently used.
+    pub(crate) fn addresses(&self) -> BTreeSet<String> {
+        self.peers.lock().addresses()
+    }
+
+    pub(crate) fn unreachable(&self) -> Vec<u64> {
+        self.peers.lock().unreachable()
     }
 
     pub(crate) fn peers(&self) -> BTreeMap<u64, PeerStatus> {
@@ -157,19 +182,20 @@ impl Endpoint {
 
     /// Sends heartbeats with this host's `report`, and reports failed hosts. Call it every
     /// [`TICK`].
-    pub(crate) fn tick(&self, report: Report) {
+    pub(crate) fn tick(&self, report: &Report) {
+        let report = report.clone();
         let now = self.host.monotonic();
         let own =
             HostHeartbeat { host: self.id, process: self.process, sent: now, echo: None, report };
         let mut peers = self.peers.lock();
         let failures = peers.tick(self.outbox.take_recipients());
-        let heartbeats = peers.heartbeats(own);
+        let heartbeats = peers.heartbeats(&own);
         drop(peers);
         for (address, heartbeat) in heartbeats {
             self.send(&address, MessageClass::Urgent, &heartbeat.to_frame());
         }
         self.report(failures);
-        self.unknown.lock().retain(|_, pinged_at| now < *pinged_at + PING_LIFETIME);
+        self.signals.lock().expire(now);
     }
 
     fn send(&self, address: &str, class: MessageClass, frame: &[u8]) {
@@ -179,32 +205,31 @@ impl Endpoint {
     }
 
     fn deliver(&self, group: u64, message: Bytes) {
+        if let Some(notice) = frame::decode_notice(&message) {
+            return self.signals.lock().push(group, Signal::Notice(notice));
+        }
         let message = match Message::from_bytes(message) {
             Ok(message) => message,
             // Closing the connection would make all other groups lose messages.
             Err(error) => return tracing::debug!(group, %error, "cannot decode a message"),
         };
-        match self.inboxes.read().get(&group) {
-            Some(Some(inbox)) => inbox.deliver(message),
-            Some(None) => {}
-            None => self.record_unknown(group, message.contents()),
+        if let Some(call) = Call::find(self.id, message.contents()) {
+            self.signals.lock().push(group, Signal::Call(call));
         }
-    }
-
-    /// A replica pings only the members of its cluster, but a lagging one may have old members.
-    fn record_unknown(&self, group: u64, message: &littleraft_core::Message) {
-        let mut unknown = self.unknown.lock();
-        if matches!(&message.body, Body::Ping(ping) if ping.is_caught_up)
-            && message.to.replica.0 == self.id
-            && unknown.len() < UNKNOWN_GROUPS_MAX
-        {
-            unknown.insert(group, self.host.monotonic());
+        match self.inboxes.read().get(&group) {
+            Some(Route { inbox: Some(inbox), may_create: true }) => inbox.deliver(message),
+            Some(Route { inbox: Some(inbox), .. }) => inbox.deliver(without_creation(message)),
+            _ if message.contents().to.replica.0 == self.id => {
+                let now = self.host.monotonic();
+                self.signals.lock().record_absence(now, group, message.contents());
+            }
+            _ => {}
         }
     }
 
     fn report(&self, failures: impl IntoIterator<Item = Failure>) {
         for Failure { address, has_crashed, reason } in failures {
-            for inbox in self.inboxes.read().values().flatten() {
+            for inbox in self.inboxes.read().values().flat_map(|route| &route.inbox) {
                 if has_crashed {
                     inbox.crashed(&address);
                 }
@@ -218,6 +243,18 @@ impl Endpoint {
     }
 }
 
+/// Removes the initial members from the join request of a new group, so that an empty replica does
+/// not adopt them.
+fn without_creation(message: Message) -> Message {
+    let mut message = message.into_contents();
+    if let Body::Join(request) = &mut message.body
+        && message.cluster == littleraft_core::Message::NO_CLUSTER
+    {
+        request.initial_members.clear();
+    }
+    message.into()
+}
+
 /// The transport of one group.
 #[derive(Clone)]
 pub(crate) struct Link(Arc<Registration>);
@@ -227,9 +264,21 @@ struct Registration {
     group: u64,
 }
 
+impl Link {
+    /// Keeps the replica out of any creation of its group, which is known to have existed.
+    pub(crate) fn forbid_creation(&self) {
+        self.update(|route| route.may_create = false);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Route)) {
+        let mut inboxes = self.0.endpoint.inboxes.write();
+        change(inboxes.get_mut(&self.0.group).expect("link should have a route"));
+    }
+}
+
 impl Cluster for Link {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.0.endpoint.inboxes.write().insert(self.0.group, Some(inbox));
+        self.update(|route| route.inbox = Some(inbox));
         Ok(())
     }
 

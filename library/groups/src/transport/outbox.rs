@@ -14,6 +14,7 @@ use littleraft_core::Message;
 use parking_lot::Mutex;
 
 use super::frame;
+use crate::departure::Notice;
 
 /// The size above which a frame takes no further message.
 pub(super) const FRAME_BYTES: usize = 64 << 10;
@@ -41,12 +42,13 @@ impl Outbox {
         if message.to.replica.0 != 0 {
             *host = message.to.replica.0;
         }
-        let frames = entry(&mut state.frames, address).entry(message.class()).or_default();
-        if frames.last().is_none_or(|frame| frame.len() > FRAME_BYTES) {
-            frames.push(BytesMut::new());
-        }
-        frame::append(frames.last_mut().expect("frame should exist"), group, message);
-        state.sender.take().into_iter().for_each(Waker::wake);
+        frame::append(state.open_frame(address, message.class()), group, message);
+    }
+
+    /// Unlike a message, a notice does not make this host watch its recipient.
+    pub(super) fn push_notice(&self, address: &str, group: u64, notice: &Notice) {
+        let state = &mut *self.0.lock();
+        frame::append_notice(state.open_frame(address, MessageClass::Urgent), group, notice);
     }
 
     /// Waits for frames, and returns `false` once the outbox is closed.
@@ -74,6 +76,18 @@ impl Outbox {
         let mut state = self.0.lock();
         state.is_closed = true;
         state.sender.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl State {
+    /// Returns a frame that has room for a message, and wakes the sender.
+    fn open_frame(&mut self, address: &str, class: MessageClass) -> &mut BytesMut {
+        self.sender.take().into_iter().for_each(Waker::wake);
+        let frames = entry(&mut self.frames, address).entry(class).or_default();
+        if frames.last().is_none_or(|frame| frame.len() > FRAME_BYTES) {
+            frames.push(BytesMut::new());
+        }
+        frames.last_mut().expect("frame should exist")
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! Time is counted in ticks, so that a pause of this process does not make it suspect the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use littleraft_core::Instant;
@@ -18,6 +18,8 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// The silence after which a host is down, apart from [`SILENT_ROUND_TRIPS`] for a slow network.
 const SILENT_TICKS: u32 = 6;
 const SILENT_ROUND_TRIPS: u32 = 4;
+/// The silence after which a host is reported to the others as unreachable.
+const UNREACHABLE_TICKS: u32 = 15;
 /// The range of the delay between two reports about a host. Each one wakes all groups, but a late
 /// heartbeat may have undone the previous one.
 const BACKOFF_TICKS_MIN: u32 = 3;
@@ -89,11 +91,11 @@ impl Peers {
     }
 
     /// Returns the heartbeat for each address.
-    pub(super) fn heartbeats(&self, own: HostHeartbeat) -> Vec<(String, HostHeartbeat)> {
+    pub(super) fn heartbeats(&self, own: &HostHeartbeat) -> Vec<(String, HostHeartbeat)> {
         let heartbeat = |(address, peer): (&String, &Peer)| {
             let echo =
-                peer.heartbeat.map(|(heartbeat, arrival)| heartbeat.sent + (own.sent - arrival));
-            (address.clone(), HostHeartbeat { echo, ..own })
+                peer.heartbeat.as_ref().map(|(last, arrival)| last.sent + (own.sent - *arrival));
+            (address.clone(), HostHeartbeat { echo, ..own.clone() })
         };
         self.0.iter().map(heartbeat).collect()
     }
@@ -106,7 +108,7 @@ impl Peers {
     ) -> Vec<Failure> {
         let mut failures = Vec::new();
         for (address, peer) in self.0.iter_mut().filter(|(_, peer)| peer.id == heartbeat.host) {
-            let previous = peer.heartbeat.replace((heartbeat, now));
+            let previous = peer.heartbeat.replace((heartbeat.clone(), now));
             if previous.is_some_and(|(previous, _)| previous.process != heartbeat.process) {
                 failures.extend(peer.fail(address, "the host has restarted"));
             }
@@ -136,6 +138,17 @@ impl Peers {
         }
     }
 
+    pub(super) fn addresses(&self) -> BTreeSet<String> {
+        self.0.keys().cloned().collect()
+    }
+
+    /// Returns the hosts that have been silent for so long that the others, too, would have noticed
+    /// their failure.
+    pub(super) fn unreachable(&self) -> Vec<u64> {
+        let is_silent = |peer: &&Peer| peer.is_down && peer.silent_ticks >= UNREACHABLE_TICKS;
+        self.0.values().filter(is_silent).map(|peer| peer.id).collect()
+    }
+
     /// Returns the hosts that share a group with this one, by id. If a host has several addresses,
     /// the one that was used last counts.
     pub(super) fn statuses(&self) -> BTreeMap<u64, PeerStatus> {
@@ -146,7 +159,7 @@ impl Peers {
             address: address.clone(),
             is_up: peer.heartbeat.is_some() && !peer.is_down,
             round_trip: peer.round_trip,
-            report: peer.heartbeat.map(|(heartbeat, _)| heartbeat.report).unwrap_or_default(),
+            report: peer.heartbeat.clone().map(|(last, _)| last.report).unwrap_or_default(),
         };
         peers.into_iter().rev().map(status).map(|status| (status.id, status)).collect()
     }
@@ -215,6 +228,7 @@ mod tests {
             max_latency: Duration::ZERO,
             admin_port: None,
             version: None,
+            unreachable: None,
         },
     };
 
@@ -248,7 +262,7 @@ mod tests {
     fn restart_is_reported_once() {
         let mut peers = with_peer(Duration::ZERO);
         let restarted = HostHeartbeat { process: 2, ..HEARTBEAT };
-        assert!(peers.handle_heartbeat(Instant::ZERO, restarted)[0].has_crashed);
+        assert!(peers.handle_heartbeat(Instant::ZERO, restarted.clone())[0].has_crashed);
         assert_eq!(peers.handle_heartbeat(Instant::ZERO, restarted), []);
         assert!(reports(&mut peers, 5).is_empty());
     }
@@ -273,6 +287,6 @@ mod tests {
             }
             assert_eq!(peers.tick([].into()), []);
         }
-        assert!(peers.heartbeats(HEARTBEAT).is_empty());
+        assert!(peers.heartbeats(&HEARTBEAT).is_empty());
     }
 }

@@ -84,3 +84,18 @@ pub async fn until(mut condition: impl FnMut() -> bool) {
         sleep(SECOND / 10).await;
     }
 }
+
+pub fn members(cluster: &Cluster) -> [(u64, String); 3] {
+    [1, 2, 3].map(|id| (id, cluster.address(id)))
+}
+
+/// Waits until exactly these hosts have a directory for the group.
+pub async fn await_hosts(cluster: &Cluster, group: u64, expected: &[u64]) {
+    let has_group = |id: &u64| cluster.groups(*id).list().unwrap().contains(&group);
+    let hosts = || cluster.ids().into_iter().filter(has_group).collect::<Vec<_>>();
+    let deadline = Instant::now() + 120 * SECOND;
+    while hosts() != expected {
+        assert!(Instant::now() < deadline, "group {group} is on {:?}, not {expected:?}", hosts());
+        sleep(SECOND / 10).await;
+    }
+}

@@ -185,3 +185,25 @@ async fn host_whose_syncs_take_seconds_leads_nothing() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn leaders_move_to_the_host_that_all_can_reach() {
+    for cuts in [&[(1, 3), (3, 1)][..], &[(1, 3)]] {
+        let test = test(6);
+        test.run(async |cluster| {
+            await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
+            cuts.iter().for_each(|(from, to)| cluster.cut(*from, *to));
+            await_leaders(&cluster, 5 * SECOND, &[0, 6, 0]).await;
+            sleep(5 * SECOND).await;
+            let before = terms(&cluster, 2);
+            sleep(30 * SECOND).await;
+            for id in 1..=3 {
+                write_all(&cluster, id, "served").await;
+            }
+            assert_eq!(terms(&cluster, 2), before);
+            cluster.heal();
+            await_leaders(&cluster, 15 * SECOND, &[2, 2, 2]).await;
+        })
+        .await;
+    }
+}

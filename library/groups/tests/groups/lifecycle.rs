@@ -1,18 +1,16 @@
 //! Creating, opening, moving and removing groups.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use littleraft::error::{StartError, StopReason};
 use littleraft::membership::MemberChange;
 use littleraft_groups::Error;
 use littleraft_testing::{App, Test};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::common::{
-    Cluster, Journal, SECOND, app, await_leaders, statuses, test, until, write_all,
+    Journal, SECOND, app, await_leaders, members, statuses, test, until, write_all,
 };
-
-fn members(cluster: &Cluster) -> [(u64, String); 3] {
-    [1, 2, 3].map(|id| (id, cluster.address(id)))
-}
 
 #[tokio::test(start_paused = true)]
 async fn wiped_host_finds_its_groups() {
@@ -74,7 +72,7 @@ async fn removed_group_cannot_be_created_again() {
             cluster.restart(id).unwrap();
             let groups = cluster.groups(id);
             assert!(matches!(groups.create(1, members(&cluster)), Err(Error::Removed(1))));
-            assert!(matches!(groups.remove(1), Err(Error::NotFound(1))));
+            assert!(matches!(groups.remove(9), Err(Error::NotFound(9))));
             assert_eq!(groups.list().unwrap(), [0]);
         }
     })
@@ -82,12 +80,14 @@ async fn removed_group_cannot_be_created_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn running_group_can_neither_start_again_nor_be_removed() {
+async fn running_group_is_neither_started_again_nor_removed() {
     let test = test(1);
     test.run(async |cluster| {
         let groups = cluster.groups(1);
-        assert!(matches!(groups.open(0), Err(Error::InUse(0))));
-        assert!(matches!(groups.create(0, members(&cluster)), Err(Error::InUse(0))));
+        write_all(&cluster, 1, "before").await;
+        for replica in [groups.open(0), groups.create(0, members(&cluster))] {
+            assert!(replica.unwrap().status().leader.is_some());
+        }
         assert!(matches!(groups.remove(0), Err(Error::InUse(0))));
         write_all(&cluster, 1, "unaffected").await;
     })
@@ -112,22 +112,6 @@ async fn groups_with_the_same_id_on_different_hosts_stay_apart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bootstrap_waits_for_hosts_that_do_not_know_the_group() {
-    let test = test(1);
-    test.run(async |cluster| {
-        let first = cluster.groups(1).create(7, members(&cluster)).unwrap();
-        sleep(10 * SECOND).await;
-        assert!(!first.started().is_ready());
-        assert_eq!(cluster.groups(2).list().unwrap(), [0]);
-        for id in [2, 3] {
-            cluster.groups(id).create(7, members(&cluster)).unwrap();
-        }
-        assert_eq!(first.propose("x".into()).await, Ok(1));
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn group_cannot_choose_its_directory() {
     let app = App::groups(1, |group, builder, _| match group {
         0 => builder.start(Journal::default),
@@ -142,6 +126,25 @@ async fn group_cannot_choose_its_directory() {
             };
             assert!(text.contains("`data_dir`"), "{text}");
         }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_start_is_repeated_with_a_backoff() {
+    static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
+    let app = App::groups(1, |group, builder, _| {
+        if (group, builder.id().0) == (7, 3) && ATTEMPTS.fetch_add(1, Ordering::Relaxed) < 6 {
+            return Err(StartError::Config("not yet".into()));
+        }
+        builder.start(Journal::default)
+    });
+    let test = Test::new(app).seeds(1..=1);
+    test.run(async |cluster| {
+        let started_at = Instant::now();
+        cluster.groups(1).create(7, members(&cluster)).unwrap().started().await.unwrap();
+        let seconds = started_at.elapsed().as_secs();
+        assert!((61..=65).contains(&seconds), "{seconds} s");
     })
     .await;
 }

@@ -1,10 +1,12 @@
 //! Tests of whole hosts. All but those in `threads` run on virtual time.
 
+mod churn;
 mod common;
 mod failover;
 mod faults;
 mod isolation;
 mod leaders;
 mod lifecycle;
+mod placement;
 mod threads;
 mod upgrade;

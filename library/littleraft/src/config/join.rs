@@ -28,6 +28,8 @@ pub(crate) struct JoinSettings {
     pub imports: bool,
     /// Whether a sole initial member may admit others, although that risks a second cluster.
     pub allows_growth_from_one: bool,
+    /// Whether `initialize` may correct the configured members, as a group's second `create` does.
+    pub may_correct_members: bool,
     /// The size limit of an initial state that is not imported, in bytes.
     pub max_initial_state_bytes: usize,
 }

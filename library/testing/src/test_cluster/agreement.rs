@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use littleraft::error::StopReason;
+use littleraft::internal::FatalCause;
 use littleraft::raw::RawStateMachine;
 use littleraft::request::StaleRead;
+use littleraft::status::Status;
 use littleraft::{Pending, Replica};
 use tokio::time::{sleep, timeout};
 
@@ -84,11 +86,11 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
-    /// Returns whether each host that the group lists has opened it, which takes a while after a
-    /// wipe. Hosts without groups have always done so.
+    /// Returns whether exactly the hosts that the group lists have it, which takes a while after a
+    /// wipe or a move. Hosts without groups always do.
     fn are_members_open(&self) -> bool {
-        let mut listed = self.ids().into_iter().filter(|id| self.is_listed(*id));
-        listed.all(|id| !self.has_groups(id) || self.status(id).is_some())
+        let mut hosts = self.ids().into_iter().filter(|id| self.has_groups(*id));
+        hosts.all(|id| self.is_listed(id) == self.status(id).is_some_and(|own| !has_left(&own)))
     }
 
     fn has_groups(&self, id: u64) -> bool {
@@ -108,18 +110,24 @@ impl<M: RawStateMachine> TestCluster<M> {
         for status in self.ids().into_iter().filter_map(|id| self.status(id)) {
             match &status.stopped {
                 Some(StopReason::Removed) => {}
+                Some(_) if self.has_groups(status.id.0) && has_left(&status) => {}
                 Some(reason) => panic!("replica {} has stopped: {reason}", status.id),
                 None if status.is_witness() => {}
-                // An empty host has opened the group, which removed it before it could join.
-                None if status.joining.is_some()
-                    && self.has_groups(status.id.0)
-                    && !self.is_listed(status.id.0) => {}
                 None => members.push(self.replica(status.id.0)),
             }
         }
         assert!(!members.is_empty(), "no replica runs `{}`", type_name::<M>());
         members
     }
+}
+
+/// Returns whether a replica of a group has stopped, and its host is about to discard it.
+fn has_left(status: &Status) -> bool {
+    let is_replaced = |reason: &StopReason| reason.fatal_cause() == Some(&FatalCause::Replaced);
+    status
+        .stopped
+        .as_ref()
+        .is_some_and(|reason| *reason == StopReason::Removed || is_replaced(reason))
 }
 
 /// Sends a request to all replicas at once, and returns the results if none has failed.

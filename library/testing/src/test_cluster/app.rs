@@ -60,8 +60,7 @@ impl<M: RawStateMachine> App<M> {
     /// `0..count`. Select one of them with [`TestCluster::group`](crate::TestCluster::group).
     ///
     /// `start` is like that of [`with`](Self::with), and also receives the id of the group. Tasks
-    /// and comparisons apply to each group. As a service should, a host opens all its groups after a
-    /// restart, and looks for [missing](littleraft_groups::Groups::missing) ones once per second.
+    /// and comparisons apply to each group.
     ///
     /// Requires the feature `groups`.
     #[cfg(feature = "groups")]

@@ -7,7 +7,6 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 use std::{fs, io};
 
 use littleraft::Builder;
@@ -23,10 +22,7 @@ use send_wrapper::SendWrapper;
 use super::hosts::{Hosts, address};
 use super::shared::{Listener, Payload, Transport};
 use super::{App, TestCluster};
-use crate::internal::disk::{LOG_DIR, SimDisk};
-
-/// The interval at which a host looks for missing groups.
-const OPEN_INTERVAL: Duration = Duration::from_secs(1);
+use crate::internal::disk::LOG_DIR;
 
 /// Groups. These methods require the feature `groups`, and an [`App::groups`].
 impl<M: RawStateMachine> TestCluster<M> {
@@ -38,7 +34,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         Self { group, ..self.clone() }
     }
 
-    /// Returns the groups of a host, for example to remove one. Get them again after each restart.
+    /// Returns the groups of a host, for example to create or delete one. Get them again after each restart.
     ///
     /// # Panics
     ///
@@ -95,15 +91,14 @@ fn start<M: RawStateMachine>(hosts: &Rc<Hosts>, id: u64, app: &App<M>) -> Result
     let same_app = app.clone();
     hosts.boot(id, move |hosts| start(hosts, id, &same_app).map(drop).map_err(into_start_error));
     let (process, host) = hosts.new_process(id, id.to_string(), None);
-    let process = Rc::new(RefCell::new(process));
-    hosts.get(id).processes.push(process.clone());
-    let disk = hosts.get(id).hardware.disk.clone();
+    hosts.get(id).processes.push(Rc::new(RefCell::new(process)));
 
-    let groups = start_empty(hosts, id, app, host.clone())?;
+    let groups = start_empty(hosts, id, app, host)?;
     hosts.get(id).running = Some(Default::default());
     hosts.get(id).groups = Some(Box::new(groups.clone()));
-    process.borrow_mut().spawn(Box::pin(keep_opening(groups.clone(), host, disk)));
-    drop(process);
+    let handle = groups.clone();
+    hosts.get(id).is_open = Some(Box::new(move |group| handle.get(group).is_ok()));
+    hosts.shared.driver.wake();
     open_all(&groups).inspect_err(|_| hosts.crash(id))?;
     Ok(groups)
 }
@@ -142,21 +137,9 @@ fn start_empty<M: RawStateMachine>(
     )
 }
 
+/// Opens the groups before the host would, so that a test can use them at once.
 fn open_all<M: RawStateMachine>(groups: &Groups<M>) -> Result<(), Error> {
-    let all = groups.list()?.into_iter().chain(groups.missing()?);
-    all.filter(|group| groups.get(*group).is_err())
-        .try_for_each(|group| groups.open(group).map(drop))
-}
-
-async fn keep_opening<M: RawStateMachine>(groups: Groups<M>, host: Arc<dyn Host>, disk: SimDisk) {
-    loop {
-        host.sleep_until(host.monotonic() + OPEN_INTERVAL).await;
-        match open_all(&groups) {
-            Err(Error::Stopped) => return,
-            Err(error) if !disk.has_failed_operation() => panic!("{error}"),
-            _ => {}
-        }
-    }
+    groups.list()?.into_iter().try_for_each(|group| groups.open(group).map(drop))
 }
 
 fn into_start_error(error: Error) -> StartError {

@@ -70,6 +70,8 @@ pub(super) struct Host {
     pub(super) running: Option<BTreeMap<u64, Running>>,
     /// The `Groups` of that application, if it has any.
     pub(super) groups: Option<Box<dyn Any>>,
+    /// Returns whether those still have a group's replica.
+    pub(super) is_open: Option<Box<dyn Fn(u64) -> bool>>,
     /// One for each replica.
     pub(super) processes: Vec<Rc<RefCell<Process>>>,
 }
@@ -113,7 +115,12 @@ impl Hosts {
 
     /// Returns the status of a host's replica in a group, unless the host has crashed or has none.
     pub(super) fn status(&self, id: u64, group: u64) -> Option<Status> {
-        let status = self.get(id).running.as_ref()?.get(&group)?.status.clone();
+        let host = self.get(id);
+        if host.is_open.as_ref().is_some_and(|is_open| !is_open(group)) {
+            return None;
+        }
+        let status = host.running.as_ref()?.get(&group)?.status.clone();
+        drop(host);
         Some(status())
     }
 
@@ -247,7 +254,7 @@ impl Hosts {
     pub(super) fn crash(&self, id: u64) {
         let mut host = self.get(id);
         let processes = mem::take(&mut host.processes);
-        let running = (host.running.take(), host.groups.take());
+        let running = (host.running.take(), host.groups.take(), host.is_open.take());
         let disk = host.hardware.disk.clone();
         host.is_paused = false;
         drop(host);

@@ -74,7 +74,9 @@ impl<M: RawStateMachine> TestCluster<M> {
             self.is_up(id),
             "host {id} has crashed; under random faults, use `TestCluster::any`"
         );
-        assert!(self.status(id).is_some(), "host {id} has not opened group {}", self.group);
+        let has_opened =
+            self.hosts.get(id).running.as_ref().is_some_and(|all| all.contains_key(&self.group));
+        assert!(has_opened, "host {id} has not opened group {}", self.group);
         let Some(replica) = self.try_replica(id) else {
             let name = type_name::<M>();
             panic!("host {id} does not run `{name}`; use `TestCluster::view` after an upgrade");
@@ -105,8 +107,8 @@ impl<M: RawStateMachine> TestCluster<M> {
     pub async fn any(&self) -> Replica<M> {
         loop {
             self.tick().await;
-            let replicas: Vec<_> =
-                self.ids().into_iter().filter_map(|id| self.try_replica(id)).collect();
+            let ids = self.ids().into_iter().filter(|id| self.status(*id).is_some());
+            let replicas: Vec<_> = ids.filter_map(|id| self.try_replica(id)).collect();
             if !replicas.is_empty() {
                 return self.hosts.shared.lock().random.pick(&replicas);
             }

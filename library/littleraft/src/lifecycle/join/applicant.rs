@@ -50,7 +50,7 @@ impl Applicant {
 
     /// Returns whether this replica accepts initial members from its application or from a peer.
     pub(super) fn is_idle(&self) -> bool {
-        self.settings.mode == JoinMode::Idle
+        (self.settings.mode == JoinMode::Idle || self.settings.may_correct_members)
             && self.settings.cluster.is_none()
             && !matches!(self.data, DiskContents::Restored(_) | DiskContents::Corrupt(_))
     }

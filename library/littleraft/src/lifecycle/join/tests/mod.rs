@@ -42,6 +42,7 @@ fn settings(id: u64) -> JoinSettings {
         address: id.to_string(),
         token: "token".into(),
         allows_growth_from_one: false,
+        may_correct_members: false,
         mode: JoinMode::Bootstrap,
         members: voters(3),
         join_at: Vec::new(),

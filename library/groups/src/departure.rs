@@ -1,0 +1,69 @@
+//! The record that a host keeps of a group that has left it, and the notices that spread it.
+//!
+//! A host deletes data only on proof: its own log, or a [`Departure`] from another host. Silence is
+//! not proof.
+
+use littleraft_core::Identity;
+use minicbor::{Decode, Encode};
+
+/// The fact that a data directory, or a whole cluster, no longer belongs to a group. It stays true,
+/// so a late or repeated copy does no harm.
+#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
+pub(crate) struct Departure {
+    /// The cluster of that directory, if it had entered one.
+    #[n(0)]
+    pub(crate) cluster: Option<u64>,
+    #[n(1)]
+    pub(crate) directory_id: Option<u64>,
+    /// What has happened to the cluster, unless it continues on other hosts.
+    #[n(2)]
+    pub(crate) end: Option<End>,
+    /// The last known members, which know more.
+    #[n(3)]
+    pub(crate) addresses: Vec<String>,
+}
+
+/// The reason why a cluster has ended on all hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum End {
+    /// Its log has a committed deletion.
+    #[n(0)]
+    Deleted,
+    /// An operator has restored the group, so its members move their data aside.
+    #[n(1)]
+    Restored,
+}
+
+/// What hosts send each other about a group, apart from the messages of its replicas.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub(crate) enum Notice {
+    /// The replica with this identity, at this address, has no leader. A host that knows why
+    /// replies with a departure.
+    #[n(0)]
+    Inquiry(#[n(0)] Identity, #[n(1)] String),
+    #[n(1)]
+    Departure(#[n(0)] Departure),
+}
+
+impl Departure {
+    /// Returns the departure of one directory from a cluster that continues.
+    pub(crate) fn of(identity: Identity, addresses: Vec<String>) -> Self {
+        let directory_id = Some(identity.directory_id);
+        Self { cluster: identity.joined_cluster(), directory_id, end: None, addresses }
+    }
+
+    pub(crate) fn is_deletion(&self) -> bool {
+        self.end == Some(End::Deleted)
+    }
+
+    pub(crate) fn ends(&self, cluster: u64) -> bool {
+        self.end.is_some() && self.cluster == Some(cluster)
+    }
+
+    /// Returns whether this applies to a directory that has entered its cluster.
+    pub(crate) fn covers(&self, identity: Identity) -> bool {
+        self.cluster == Some(identity.cluster)
+            && (self.end.is_some() || self.directory_id == Some(identity.directory_id))
+    }
+}

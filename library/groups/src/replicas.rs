@@ -1,0 +1,322 @@
+//! Opens and discards the replicas of a host, for the application and for the manager. Everything
+//! here blocks on the disk, and excludes other threads from the same group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use littleraft::error::{StartError, StopReason};
+use littleraft::internal::{GroupSettings, SharedLimits};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::{Event, Status};
+use littleraft::{Builder, Replica};
+use parking_lot::{Condvar, Mutex, RwLock};
+
+use crate::departure::{Departure, End, Notice};
+use crate::directory::Directory;
+use crate::error::Error;
+use crate::limits;
+use crate::node::Node;
+use crate::options::Options;
+use crate::transport::{Call, Link};
+
+pub(crate) type Start<M> =
+    Box<dyn Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync>;
+type Listeners = Arc<RwLock<Vec<Box<dyn Fn(u64, &Event) + Send + Sync>>>>;
+
+pub(crate) struct Replicas<M: RawStateMachine> {
+    pub(crate) options: Options,
+    pub(crate) node: Arc<Node<M>>,
+    pub(crate) directory: Directory,
+    pub(crate) listeners: Listeners,
+    limits: Arc<SharedLimits>,
+    /// The number of files that the process may open.
+    max_descriptors: u64,
+    start: Start<M>,
+    locks: Locks,
+    /// The groups that the application has opened so that they can add this host.
+    awaited: Mutex<BTreeSet<u64>>,
+}
+
+/// The methods for the application.
+impl<M: RawStateMachine> Replicas<M> {
+    pub(crate) fn new(
+        options: &Options,
+        node: Arc<Node<M>>,
+        directory: Directory,
+        max_descriptors: u64,
+        start: Start<M>,
+    ) -> Self {
+        Self {
+            options: options.clone(),
+            node,
+            directory,
+            listeners: Listeners::default(),
+            limits: limits::shared_limits(options),
+            max_descriptors,
+            start,
+            locks: Locks::default(),
+            awaited: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn create(
+        &self,
+        group: u64,
+        members: Vec<(u64, String)>,
+    ) -> Result<Replica<M>, Error> {
+        let _lock = self.locks.lock(group);
+        let departure = self.directory.departure(group)?;
+        if let Some(replica) = self.node.running(group) {
+            if departure.is_none()
+                && let Some(Err(source)) = replica.initialize(members).now_or_never()
+            {
+                return Err(Error::Start { group, source });
+            }
+            return Ok(replica);
+        }
+        let link = self.prepare(group)?;
+        match self.directory.departure(group)? {
+            None => self.launch(group, link, Some(members)),
+            Some(_) if self.directory.contains(group)? => self.launch(group, link, None),
+            Some(departure) if departure.is_deletion() => Err(Error::Deleted(group)),
+            Some(_) => Err(Error::Removed(group)),
+        }
+    }
+
+    pub(crate) fn open(&self, group: u64) -> Result<Replica<M>, Error> {
+        let _lock = self.locks.lock(group);
+        if let Some(replica) = self.node.running(group) {
+            return Ok(replica);
+        }
+        let link = self.prepare(group)?;
+        if !self.directory.contains(group)? && self.directory.departure(group)?.is_none() {
+            self.awaited.lock().insert(group);
+        }
+        self.launch(group, link, None)
+    }
+
+    pub(crate) fn remove(&self, group: u64) -> Result<(), Error> {
+        let _lock = self.locks.lock(group);
+        let _link = self.reserve(group)?;
+        if !self.directory.contains(group)? {
+            return self.directory.departure(group)?.map(drop).ok_or(Error::NotFound(group));
+        }
+        self.record(group, self.own_departure(group, None))
+    }
+}
+
+/// The methods for the manager. The application may have acted since the manager has decided, so
+/// each one checks its condition again.
+impl<M: RawStateMachine> Replicas<M> {
+    /// Returns whether the group is not open, has failed, or has refused to start. A replica that
+    /// the application has stopped stays stopped.
+    pub(crate) fn needs_start(&self, group: u64) -> bool {
+        self.node.get(group).map_or(true, |replica| {
+            matches!(replica.status().stopped, Some(StopReason::Failed(_)))
+                && !replica.is_stop_requested()
+        })
+    }
+
+    pub(crate) fn is_awaited(&self, group: u64) -> bool {
+        self.awaited.lock().contains(&group)
+    }
+
+    /// Starts a group if it has a directory, or if it has sent an acceptable `invitation`.
+    pub(crate) fn resume(&self, group: u64, invitation: Option<&Call>) -> Result<(), Error> {
+        let _lock = self.locks.lock(group);
+        if !self.needs_start(group) {
+            return Ok(());
+        }
+        let link = self.prepare(group)?;
+        let departure = self.directory.departure(group)?;
+        let is_invited = invitation.is_some_and(|call| accepts(departure.as_ref(), call));
+        if is_invited || self.directory.contains(group)? {
+            self.launch(group, link, None)?;
+        }
+        Ok(())
+    }
+
+    /// Discards a stopped replica, or starts it again if `departure` no longer applies to it.
+    pub(crate) fn discard(&self, group: u64, departure: &Departure) -> Result<(), Error> {
+        let _lock = self.locks.lock(group);
+        let link = self.reserve(group)?;
+        let has_entered =
+            self.directory.identity(group).is_none_or(|own| own.joined_cluster().is_some());
+        if !self.directory.contains(group)? {
+            Ok(())
+        } else if self.is_covered(group, departure) {
+            let mut own = self.own_departure(group, departure.end);
+            own.cluster = departure.cluster;
+            own.addresses.extend_from_slice(&departure.addresses);
+            self.record(group, own)
+        } else if !has_entered && self.is_empty(group) {
+            // The group may have just admitted this directory, so its pings must still count.
+            let own = Departure { directory_id: None, ..departure.clone() };
+            let earlier = self.directory.departure(group)?.filter(|_| !own.is_deletion());
+            self.record(group, earlier.unwrap_or(own))
+        } else {
+            self.launch(group, link, None).map(drop)
+        }
+    }
+
+    /// Returns whether `departure` proves that this host's data of the group is obsolete.
+    pub(crate) fn is_covered(&self, group: u64, departure: &Departure) -> bool {
+        // A replica whose log is lost or corrupt may still know its cluster, or its removal.
+        let knows_it = |status: Status| {
+            status.cluster_id.is_some_and(|cluster| departure.ends(cluster))
+                || status.stopped == Some(StopReason::Removed) && departure.end.is_none()
+        };
+        match self.directory.identity(group).filter(|own| own.joined_cluster().is_some()) {
+            Some(own) => departure.covers(own),
+            None => self.node.get(group).is_ok_and(|replica| knows_it(replica.status())),
+        }
+    }
+
+    /// Returns whether the replica has no data, because it has not entered a cluster.
+    pub(crate) fn is_empty(&self, group: u64) -> bool {
+        self.node.get(group).is_ok_and(|replica| replica.status().is_empty())
+    }
+
+    /// Returns the departure of this host's replica, with the members that it knows.
+    pub(crate) fn own_departure(&self, group: u64, end: Option<End>) -> Departure {
+        let status = self.node.get(group).map(|replica| replica.status());
+        let members = status.iter().flat_map(|status| &status.membership.members);
+        let addresses = members.map(|member| member.address.clone()).collect();
+        match self.directory.identity(group) {
+            Some(identity) => Departure { end, ..Departure::of(identity, addresses) },
+            None => Departure::default(),
+        }
+    }
+}
+
+impl<M: RawStateMachine> Replicas<M> {
+    /// Returns the group's link, which is available once the files of its replica are closed.
+    fn reserve(&self, group: u64) -> Result<Link, Error> {
+        let link = self.node.endpoint.link(group)?;
+        // In this order, a concurrent stop either waits for the link or is noticed here.
+        self.node.check_running()?;
+        Ok(link)
+    }
+
+    /// Completes a departure that a crash has interrupted, and installs a restored directory.
+    fn prepare(&self, group: u64) -> Result<Link, Error> {
+        let link = self.reserve(group)?;
+        if let Some(departure) = self.directory.departure(group)?
+            && self.directory.identity(group).is_some_and(|own| departure.covers(own))
+        {
+            self.record(group, departure)?;
+        }
+        if self.directory.is_restored(group)? {
+            self.end_for_restore(group)?;
+            self.directory.install_restored(group)?;
+        }
+        Ok(link)
+    }
+
+    /// Ends the cluster that a restored directory replaces, even if it has left this host. The
+    /// restore of a whole host replaces none, because it would roll back all groups of its peers.
+    fn end_for_restore(&self, group: u64) -> Result<(), Error> {
+        let replaced = self.directory.replaced_cluster(group)?;
+        if replaced.is_none() && !self.directory.contains(group)? {
+            return Ok(());
+        }
+        let last = self.directory.departure(group)?.unwrap_or_default();
+        let mut own = self.own_departure(group, None);
+        own.end = Some(End::Restored);
+        own.cluster = own.cluster.or(last.cluster).or(replaced);
+        own.addresses.extend(last.addresses);
+        self.record(group, own)
+    }
+
+    /// Stores the departure, and removes the directory. The end of a cluster is passed on.
+    fn record(&self, group: u64, mut departure: Departure) -> Result<(), Error> {
+        departure.addresses.retain(|address| *address != self.options.address);
+        departure.addresses.sort_unstable();
+        departure.addresses.dedup();
+        self.directory.remove(group, &departure)?;
+        self.node.forget(group);
+        self.awaited.lock().remove(&group);
+        if departure.end.is_some() {
+            for address in &departure.addresses {
+                self.node.endpoint.notify(address, group, &Notice::Departure(departure.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    fn launch(
+        &self,
+        group: u64,
+        link: Link,
+        members: Option<Vec<(u64, String)>>,
+    ) -> Result<Replica<M>, Error> {
+        let _span = tracing::error_span!(parent: None, "group", group).entered();
+        if self.directory.departure(group)?.is_some() {
+            link.forbid_creation();
+        }
+        let Options { id, address, .. } = &self.options;
+        let builder = match members {
+            Some(members) => Replica::builder(*id).members(members).address(address),
+            None => Replica::builder(*id).idle(address),
+        };
+        // The link stays reserved until the outcome is recorded, even if the replica fails earlier.
+        let builder = self.configure(group, builder.cluster(link.clone()));
+        let started =
+            limits::check_descriptors(self.max_descriptors, self.node.endpoint.link_count())
+                .and_then(|()| {
+                    (self.start)(group, builder).map_err(|source| Error::Start { group, source })
+                });
+        self.node.insert(group, &started)?;
+        started
+    }
+
+    fn configure(&self, group: u64, builder: Builder<M>) -> Builder<M> {
+        let settings = GroupSettings {
+            host: self.node.host.clone(),
+            limits: self.limits.clone(),
+            tuning: limits::tuning(),
+            data_dir: self.directory.data_dir(group),
+        };
+        let leaders = self.node.leaders.clone();
+        let listeners = self.listeners.clone();
+        builder.group(settings).timing(limits::TIMING).observer(move |event| {
+            leaders.observe(group, event);
+            listeners.read().iter().for_each(|listener| listener(group, event));
+        })
+    }
+}
+
+/// Returns whether a host with this `departure` may open an empty replica for an invitation. It
+/// never takes part in a second creation, and a directory that it has discarded stays discarded.
+pub(crate) fn accepts(departure: Option<&Departure>, invitation: &Call) -> bool {
+    departure.is_none_or(|departure| {
+        invitation.cluster.is_some_and(|cluster| !departure.ends(cluster))
+            && departure.directory_id != Some(invitation.directory_id)
+    })
+}
+
+/// A lock for each group.
+#[derive(Default)]
+struct Locks {
+    held: Mutex<BTreeSet<u64>>,
+    released: Condvar,
+}
+
+struct Guard<'a>(&'a Locks, u64);
+
+impl Locks {
+    fn lock(&self, group: u64) -> Guard<'_> {
+        let mut held = self.held.lock();
+        self.released.wait_while(&mut held, |held| held.contains(&group));
+        held.insert(group);
+        Guard(self, group)
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.0.held.lock().remove(&self.1);
+        self.0.released.notify_all();
+    }
+}

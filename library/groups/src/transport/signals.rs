@@ -1,0 +1,94 @@
+//! Collects what the incoming messages show about the life of a group, for the host's manager.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::time::Duration;
+
+use littleraft_core::message::Body;
+use littleraft_core::{Instant, Message};
+
+use crate::departure::Notice;
+
+/// How long a group counts as working after its last message. A member that does not respond is
+/// pinged about once per second.
+const MESSAGE_LIFETIME: Duration = Duration::from_secs(3);
+/// The limit of each collection. The senders repeat what is dropped.
+const ITEMS_MAX: usize = 100_000;
+
+pub(crate) enum Signal {
+    Call(Call),
+    Notice(Notice),
+}
+
+/// A ping or a join request that names this host as a member.
+#[derive(Clone)]
+pub(crate) struct Call {
+    /// The sender's cluster, which a new group does not have yet.
+    pub(crate) cluster: Option<u64>,
+    /// The directory that the sender expects here, or zero.
+    pub(crate) directory_id: u64,
+    pub(crate) source: String,
+    /// Whether the sender's members are up to date. A lagging replica may have old ones.
+    pub(crate) is_invitation: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Signals {
+    queue: Vec<(u64, Signal)>,
+    /// The working groups that list this host but do not run here, each with the time of its last
+    /// message.
+    absent: BTreeMap<u64, Instant>,
+}
+
+impl Signals {
+    pub(super) fn push(&mut self, group: u64, signal: Signal) {
+        if self.queue.len() < ITEMS_MAX {
+            self.queue.push((group, signal));
+        }
+    }
+
+    pub(super) fn take(&mut self) -> Vec<(u64, Signal)> {
+        mem::take(&mut self.queue)
+    }
+
+    /// Records a message to this host for a group that does not run here.
+    pub(super) fn record_absence(&mut self, now: Instant, group: u64, message: &Message) {
+        let is_working = match &message.body {
+            Body::Ping(ping) => ping.is_caught_up,
+            body => matches!(body, Body::Heartbeat(_) | Body::AppendEntries(_)),
+        };
+        if is_working && self.absent.len() < ITEMS_MAX {
+            self.absent.insert(group, now);
+        }
+    }
+
+    pub(super) fn absent(&self) -> Vec<u64> {
+        self.absent.keys().copied().collect()
+    }
+
+    pub(super) fn is_absent(&self, group: u64) -> bool {
+        self.absent.contains_key(&group)
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.absent.retain(|_, seen_at| now < *seen_at + MESSAGE_LIFETIME);
+    }
+}
+
+impl Call {
+    pub(super) fn find(host: u64, message: &Message) -> Option<Self> {
+        let (source, is_invitation) = match &message.body {
+            Body::Ping(ping) if message.to.replica.0 == host => (&ping.source, ping.is_caught_up),
+            Body::Join(join) if join.initial_members.iter().any(|member| member.id.0 == host) => {
+                (&join.address, true)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            cluster: (message.cluster != Message::NO_CLUSTER).then_some(message.cluster),
+            directory_id: message.to.directory_id,
+            source: source.clone(),
+            is_invitation,
+        })
+    }
+}
