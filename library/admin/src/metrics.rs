@@ -156,7 +156,7 @@ struct StatusMetrics<M: RawStateMachine> {
     proposals: IntCounterVec,
 }
 
-fn proposal_counters() -> Result<IntCounterVec> {
+pub(crate) fn proposal_counters() -> Result<IntCounterVec> {
     let help = "Total number of completed proposals on this member.";
     counters(options("proposals_total", help), "outcome", &[])
 }

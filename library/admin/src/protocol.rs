@@ -108,6 +108,21 @@ pub(crate) struct HostAddress {
     /// The peer address.
     pub address: String,
     pub admin_port: Option<u16>,
+    /// Whether the reporting host misses its heartbeats. Release 0.3.0 omits it.
+    #[serde(default)]
+    pub is_down: bool,
+}
+
+/// A group, as one of its hosts sees it.
+#[cfg(any(feature = "cli", feature = "groups"))]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct GroupReport {
+    pub id: u64,
+    /// The voters, without witnesses.
+    pub hosts: Vec<u64>,
+    /// The version of that membership.
+    pub version: u64,
+    pub leader: Option<u64>,
 }
 
 fn problem(status: &Status) -> Option<String> {

@@ -89,20 +89,7 @@ impl Target {
         let addresses = self.endpoints.iter().map(|url| strip_scheme(url, tls.is_some()));
         let addresses: Vec<&str> = addresses.collect::<io::Result<_>>()?;
         let http = Http { tls, token, allows_plain_text: self.allow_plain_text };
-        let probes = addresses.iter().map(|address| Endpoint::probe(&http, address, group));
-        let mut endpoints = Vec::new();
-        let mut errors = Vec::new();
-        for probed in join_all(probes).await {
-            match probed {
-                Ok(endpoint) => endpoints.push(endpoint),
-                Err(error) => errors.push(error),
-            }
-        }
-        match (&endpoints[..], &errors[..]) {
-            ([], []) => Err(Error::NoEndpoints),
-            ([], _) => Err(Error::Unreachable(errors)),
-            _ => Ok(Probed { http, group, endpoints, errors }),
-        }
+        Probed::new(http, &addresses, group).await
     }
 }
 
@@ -117,6 +104,27 @@ pub(super) struct Probed {
 }
 
 impl Probed {
+    pub(super) async fn new(
+        http: Http,
+        addresses: &[&str],
+        group: Option<u64>,
+    ) -> Result<Self, Error> {
+        let probes = addresses.iter().map(|address| Endpoint::probe(&http, address, group));
+        let mut endpoints = Vec::new();
+        let mut errors = Vec::new();
+        for probed in join_all(probes).await {
+            match probed {
+                Ok(endpoint) => endpoints.push(endpoint),
+                Err(error) => errors.push(error),
+            }
+        }
+        match (&endpoints[..], &errors[..]) {
+            ([], []) => Err(Error::NoEndpoints),
+            ([], _) => Err(Error::Unreachable(errors)),
+            _ => Ok(Self { http, group, endpoints, errors }),
+        }
+    }
+
     /// Returns whether any endpoint has responded as a host with groups.
     pub(super) fn has_hosts(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.report.get("hosts").is_some())

@@ -31,6 +31,18 @@ pub(super) enum Error {
     /// The command needs a group, because the endpoints belong to hosts with groups.
     #[error("the host runs many groups; select one with --group")]
     NoGroup,
+    /// The command needs hosts with groups.
+    #[error("the endpoints belong to single replicas, which have no groups")]
+    NoHosts,
+    /// No host that responds has this group.
+    #[error("no host that responds has group {0}; `groups` lists those that exist")]
+    UnknownGroup(u64),
+    /// No host has returned the status of this group, for these reasons.
+    #[error("group {0} does not run on any of its hosts ({reasons})", reasons = .1.join(", "))]
+    GroupNotRunning(u64, Vec<String>),
+    /// A backup of all groups may lack some of them, for these reasons.
+    #[error("the backup may lack groups, but can restore the others ({})", .0.join("; "))]
+    IncompleteBackup(Vec<String>),
     /// `drain` was given several endpoints, or that of a single replica.
     #[error("`drain` needs exactly one endpoint, that of a host with groups; set --endpoints")]
     NotOneHost,
@@ -57,14 +69,9 @@ pub(super) enum Error {
         /// The number of members.
         total: usize,
     },
-    /// `status` has found unhealthy hosts.
-    #[error("only {healthy} of {total} hosts are healthy")]
-    UnhealthyHosts {
-        /// The number of healthy hosts.
-        healthy: usize,
-        /// The number of hosts.
-        total: usize,
-    },
+    /// `status` has found these problems, one for each unhealthy host.
+    #[error("{}", .0.join("; "))]
+    UnhealthyHosts(Vec<String>),
     /// A backup is unreadable, truncated or corrupt.
     #[error("cannot use the backup {}: {source}; nothing was changed", path.display())]
     Backup {

@@ -53,8 +53,7 @@ impl DrainArgs {
 pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), Error> {
     let errors = probed.errors.clone();
     let reports = collect_reports(probed).await?;
-    let hosts: Vec<Value> =
-        reports.iter().map(|(id, (address, report))| host_row(*id, address, report)).collect();
+    let hosts: Vec<Value> = reports.keys().map(|id| host_row(*id, &reports)).collect();
     let reached =
         reports.values().flat_map(|(_, endpoint)| endpoint).map(|reached| &reached.report);
     let groups: Vec<Value> = reached.flat_map(group_rows).collect();
@@ -63,10 +62,13 @@ pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), E
         text += &format!("\n\n{}", table(&["host", "group", "problem"], &groups));
     }
     output.print(json!({"hosts": hosts, "groups": groups}), text)?;
-    let healthy = hosts.iter().filter(|row| row["health"] == HEALTHY).count();
-    let total = hosts.len();
-    if healthy < total {
-        return Err(Error::UnhealthyHosts { healthy, total });
+    let problems: Vec<String> = hosts
+        .iter()
+        .filter(|row| row["health"] != HEALTHY)
+        .map(|row| format!("host {}: {}", row["id"], row["health"].as_str().unwrap_or_default()))
+        .collect();
+    if !problems.is_empty() {
+        return Err(Error::UnhealthyHosts(problems));
     }
     // A wiped host is healthy and lists no other host, until one of them reaches it.
     if errors.is_empty() { Ok(()) } else { Err(Error::Unreachable(errors)) }
@@ -111,7 +113,8 @@ async fn request_report(http: &Http, host: &HostAddress) -> Result<Endpoint<Host
     Ok(endpoint)
 }
 
-fn host_row(id: u64, address: &str, endpoint: &Result<Endpoint<HostReport>, String>) -> Value {
+fn host_row(id: u64, reports: &Reports) -> Value {
+    let (address, endpoint) = &reports[&id];
     match endpoint {
         Ok(Endpoint { report, .. }) => json!({
             "id": id,
@@ -119,10 +122,17 @@ fn host_row(id: u64, address: &str, endpoint: &Result<Endpoint<HostReport>, Stri
             "groups": report.groups,
             "leaders": report.leaders,
             "draining": report.is_draining,
-            "health": report.problem.as_deref().unwrap_or(HEALTHY),
+            "health": report.problem.clone().or_else(|| broken_link(report, reports)).unwrap_or(HEALTHY.into()),
         }),
         Err(reason) => json!({"id": id, "address": address, "health": reason}),
     }
+}
+
+/// Describes a running host that `report` cannot reach. One that is down has its own row.
+fn broken_link(report: &HostReport, reports: &Reports) -> Option<String> {
+    let is_running = |id| reports.get(&id).is_some_and(|(_, endpoint)| endpoint.is_ok());
+    let other = report.hosts.iter().find(|host| host.is_down && is_running(host.id))?;
+    Some(format!("receives no heartbeats from host {}", other.id))
 }
 
 fn group_rows(report: &HostReport) -> impl Iterator<Item = Value> {

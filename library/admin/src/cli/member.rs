@@ -142,7 +142,7 @@ impl MemberArg {
     ) -> String {
         let (id, address) = &self.member;
         if let Some(group) = client.group {
-            return format!("added replica {id}; it catches up once its host opens group {group}");
+            return format!("added replica {id}; its host now copies group {group}");
         }
         let mut voters: Vec<&Member> =
             members.iter().filter(|member| member.role == Role::Voter).collect();

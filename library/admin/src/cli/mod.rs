@@ -27,12 +27,14 @@
 mod backup;
 mod client;
 mod error;
+mod groups;
 mod hosts;
 mod member;
 mod output;
 mod platform;
 mod recover;
 mod restore;
+mod restore_host;
 mod staging;
 mod status;
 mod timing;
@@ -62,7 +64,7 @@ use self::timing::TimingCommand;
 const STATE_DIR: &str = "state";
 
 /// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`,
-/// `drain`, `restore` and `recover`. Flatten this type into the subcommands of your own
+/// `groups`, `drain`, `restore` and `recover`. Flatten this type into the subcommands of your own
 /// [`clap::Parser`].
 #[derive(Clone, Debug)]
 pub struct Command(Subcommand);
@@ -73,9 +75,11 @@ enum Subcommand {
     /// The subcommands for a running cluster.
     #[command(flatten)]
     Cluster(ClusterCommand),
+    /// List the groups of all hosts, each with its hosts and its leader
+    Groups(GroupsArgs),
     /// Move all leaders off a host with groups, until it restarts
     Drain(DrainArgs),
-    /// Create the data directory of a new cluster's member from a backup
+    /// Create the data directory of a new cluster's member from a backup, or restore groups
     Restore(RestoreArgs),
     /// Recover a cluster that has lost its quorum, from one stopped replica
     Recover(RecoverArgs),
@@ -120,7 +124,8 @@ enum ClusterCommand {
     /// Save the state in a file, including all writes that were acknowledged before
     Backup {
         /// File to create. It replaces an earlier backup of the same cluster. Any other file is
-        /// renamed to FILE.kept-N
+        /// renamed to FILE.kept-N. Without --group, hosts with groups save all of them in a new
+        /// directory with this name
         file: PathBuf,
         /// The cluster.
         #[command(flatten)]
@@ -140,6 +145,20 @@ struct ClusterArgs {
     target: Target,
 }
 
+#[derive(clap::Args, Clone, Debug)]
+struct GroupsArgs {
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl GroupsArgs {
+    async fn run(&self) -> Result<(), Error> {
+        groups::list(self.target.probe(None).await?, self.output).await
+    }
+}
+
 impl Command {
     /// Runs the command without opening a state machine, as the binary `littleraft-admin` does.
     /// `restore` and `recover` block the thread.
@@ -150,6 +169,7 @@ impl Command {
     pub async fn run(&self) -> Result<(), CommandError> {
         let result = match &self.0 {
             Subcommand::Cluster(command) => command.run().await,
+            Subcommand::Groups(args) => args.run().await,
             Subcommand::Drain(args) => args.run().await,
             Subcommand::Restore(args) => args.run(),
             Subcommand::Recover(args) => args.run(),
@@ -165,10 +185,12 @@ impl Command {
     /// Also returns any error from the state machine.
     pub async fn run_durable<M: DurableStateMachine>(
         &self,
-        open: impl FnOnce(&Path) -> io::Result<M>,
+        open: impl FnMut(&Path) -> io::Result<M>,
     ) -> Result<(), CommandError> {
         match &self.0 {
-            Subcommand::Cluster(_) | Subcommand::Drain(_) => self.run().await,
+            Subcommand::Cluster(_) | Subcommand::Groups(_) | Subcommand::Drain(_) => {
+                self.run().await
+            }
             Subcommand::Restore(args) => args.run_durable(open).map_err(CommandError),
             Subcommand::Recover(args) => args.run_durable(open).map_err(CommandError),
         }
@@ -203,13 +225,21 @@ impl clap::Subcommand for Command {
 impl ClusterCommand {
     async fn run(&self) -> Result<(), Error> {
         let ClusterArgs { group, output, ref target } = *self.args();
-        let probed = target.probe(group).await?;
+        let probed = match (target.probe(group).await, group) {
+            (Err(Error::Unreachable(_)), Some(group)) => {
+                groups::find(target.probe(None).await?, group).await?
+            }
+            (probed, _) => probed?,
+        };
         match self {
             Self::Status(_) if probed.has_hosts() => {
                 return hosts::print_status(probed, output).await;
             }
             Self::FinishUpgrade(_) if probed.has_hosts() => {
                 return upgrade::finish_on_hosts(probed, output).await;
+            }
+            Self::Backup { file, .. } if probed.has_hosts() => {
+                return groups::back_up(probed, file, output).await;
             }
             _ => {}
         }

@@ -15,23 +15,31 @@ use super::backup::{backup_error, verify};
 use super::member::parse_member;
 use super::output::{Output, progress};
 use super::recover::NEXT_STEPS;
+use super::restore_host::HostRestore;
 use super::staging::Staging;
 use super::{Error, STATE_DIR};
 
 /// The arguments of `restore`.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct RestoreArgs {
-    /// File that `backup` has written
+    /// File or directory that `backup` has written
     backup: PathBuf,
-    /// Data directory to create. It must be empty if it exists. That of a group is
-    /// DIR/groups/ID/data
-    #[arg(long)]
-    data_dir: PathBuf,
+    /// Data directory to create. It must be empty if it exists
+    #[arg(long, required_unless_present = "host_dir", conflicts_with = "host_dir")]
+    data_dir: Option<PathBuf>,
+    /// Directory of a host with groups. Without --group, it must be new, and receives its share of
+    /// all groups in the backup
+    #[arg(long, value_name = "DIR")]
+    host_dir: Option<PathBuf>,
+    /// Restore only this group, even while its hosts run. They keep its current data in DIR/kept
+    #[arg(long, value_name = "ID", requires = "host_dir")]
+    group: Option<u64>,
     /// ID of this replica in the new cluster
     #[arg(long)]
     id: u64,
     /// IDs and peer addresses of the new cluster's initial members. List only this replica, and add
-    /// the others later, unless you restore the same backup on each of them
+    /// the others later, unless you restore the same backup on each of them. With --host-dir, list
+    /// all hosts
     #[arg(long, required = true, value_name = "ID=HOST:PORT")]
     #[arg(value_delimiter = ',', value_parser = parse_member)]
     members: Vec<(u64, String)>,
@@ -50,7 +58,7 @@ impl RestoreArgs {
     /// Returns an error without changing anything if the backup is truncated or corrupt, if the
     /// directory has data, or if the state machine has a [stager](DurableStateMachine::stager).
     pub(super) fn run(&self) -> Result<(), Error> {
-        self.restore(|backup, dir| self.create(backup, dir, None))
+        self.restore(|source, dir| source.create(dir, None))
     }
 
     /// Like [`run`](Self::run), but also for a state machine with a stager. `open` creates an empty
@@ -60,30 +68,66 @@ impl RestoreArgs {
     /// Also returns any error from the state machine.
     pub(super) fn run_durable<M: DurableStateMachine>(
         &self,
-        open: impl FnOnce(&Path) -> io::Result<M>,
+        mut open: impl FnMut(&Path) -> io::Result<M>,
     ) -> Result<(), Error> {
-        self.restore(|backup, dir| {
+        self.restore(|source, dir| {
             // The library must create `dir` itself, so the state is moved there afterward.
             let state = dir.with_file_name(STATE_DIR);
             RealDisk.create_dir(&state)?;
             let machine = open(&state)?;
-            let cluster = self.create(backup, dir, machine.stager().as_deref())?;
+            let cluster = source.create(dir, machine.stager().as_deref())?;
             drop(machine);
             fs::rename(state, dir.join(STATE_DIR))?;
             Ok(cluster)
         })
     }
 
-    fn restore(
-        &self,
-        fill: impl FnOnce(&Backup, &Path) -> Result<u64, Error>,
-    ) -> Result<(), Error> {
+    fn restore(&self, fill: impl FnMut(&Source, &Path) -> Result<u64, Error>) -> Result<(), Error> {
         self.check_members()?;
-        let backup = verify(&self.backup).map_err(backup_error(&self.backup))?;
-        let cluster = Staging::new(&self.data_dir).restore(false, |dir| fill(&backup, dir))?;
+        match (&self.host_dir, &self.data_dir) {
+            (Some(dir), _) => self.restore_groups(dir, fill),
+            (None, Some(dir)) => self.restore_replica(dir, fill),
+            (None, None) => unreachable!("clap should require a directory"),
+        }
+    }
+
+    fn restore_groups(
+        &self,
+        dir: &Path,
+        mut fill: impl FnMut(&Source, &Path) -> Result<u64, Error>,
+    ) -> Result<(), Error> {
+        let Self { backup, id, members: hosts, group, .. } = self;
+        let host = HostRestore { backup, dir, id: *id, hosts, group: *group };
+        let steps = host.plan()?;
+        let sources = steps.iter().map(|step| self.source(&step.backup, &step.members));
+        let sources = sources.collect::<Result<Vec<_>, _>>()?;
+        for (step, source) in steps.iter().zip(&sources) {
+            host.stage(step.group, source.backup.cluster(), |dir| fill(source, dir))?;
+        }
+        let groups: Vec<u64> = steps.iter().map(|step| step.group).collect();
+        let text = match group {
+            Some(group) => format!(
+                "restored group {group}; once all its hosts run, it serves requests within a minute"
+            ),
+            None => format!(
+                "restored {} groups on host {id}\nRepeat this on each other host, and then start \
+                 all of them.",
+                groups.len()
+            ),
+        };
+        Output { json: self.json }.print(json!({"id": id, "groups": groups}), text)
+    }
+
+    fn restore_replica(
+        &self,
+        data_dir: &Path,
+        mut fill: impl FnMut(&Source, &Path) -> Result<u64, Error>,
+    ) -> Result<(), Error> {
+        let source = self.source(&self.backup, &self.members)?;
+        let cluster = Staging::new(data_dir).restore(false, |dir| fill(&source, dir))?;
 
         let id = self.id;
-        let index = backup.position().index;
+        let index = source.backup.position().index;
         let next_steps = match self.members.len() {
             1 => NEXT_STEPS,
             _ => "Restore the same backup on each other member, and start all of them.",
@@ -106,26 +150,31 @@ impl RestoreArgs {
         Err(io::Error::new(io::ErrorKind::InvalidInput, text))
     }
 
-    fn create(
-        &self,
-        backup: &Backup,
-        dir: &Path,
-        stager: Option<&dyn Stager>,
-    ) -> Result<u64, Error> {
-        let input = progress("restoring").wrap_read(File::open(&self.backup)?);
-        Ok(backup.restore_cluster(input, dir, &self.restoration(backup), stager)?)
-    }
-
-    fn restoration(&self, backup: &Backup) -> Restoration {
-        let mut restoration = backup.restoration(self.id, self.members.clone());
+    fn source(&self, path: &Path, members: &[(u64, String)]) -> Result<Source, Error> {
+        let backup = verify(path).map_err(backup_error(path))?;
+        let mut restoration = backup.restoration(self.id, members.to_vec());
         if let Some(token) = &self.cluster_token {
             restoration = restoration.cluster_token(token);
         }
-        // Several members must derive the same id. A sole one needs no agreement, and a random id
-        // rejects the members of an earlier restore of this backup.
-        if self.members.len() == 1 {
+        // Several restored members must derive the same id. A single one needs no agreement, and a
+        // random id rejects the members of an earlier restore of this backup.
+        if members.len() == 1 || self.group.is_some() {
             restoration = restoration.cluster_id(RandomState::new().hash_one(()));
         }
-        restoration
+        Ok(Source { path: path.into(), backup, restoration })
+    }
+}
+
+/// A verified backup, and the cluster that it becomes.
+struct Source {
+    path: PathBuf,
+    backup: Backup,
+    restoration: Restoration,
+}
+
+impl Source {
+    fn create(&self, dir: &Path, stager: Option<&dyn Stager>) -> Result<u64, Error> {
+        let input = progress("restoring").wrap_read(File::open(&self.path)?);
+        Ok(self.backup.restore_cluster(input, dir, &self.restoration, stager)?)
     }
 }

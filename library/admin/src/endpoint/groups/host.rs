@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use littleraft_groups::{Error, Groups};
@@ -39,8 +40,10 @@ impl Listing {
 /// The state of a listed group.
 pub(super) enum GroupState {
     NotOpen,
-    /// It has stopped, or has failed to start.
+    /// The application has stopped it, or it is leaving this host.
     Stopped,
+    /// It has failed, or has failed to start.
+    Failed,
     Running(Box<Status>),
 }
 
@@ -64,7 +67,8 @@ impl<M: RawStateMachine> Host<M> {
         match self.groups.get(group).map(|replica| replica.status()) {
             Ok(status) if status.stopped.is_none() => GroupState::Running(status.into()),
             Err(Error::NotOpen(_)) => GroupState::NotOpen,
-            _ => GroupState::Stopped,
+            Err(_) | Ok(Status { stopped: Some(StopReason::Failed(_)), .. }) => GroupState::Failed,
+            Ok(_) => GroupState::Stopped,
         }
     }
 

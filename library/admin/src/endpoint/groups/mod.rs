@@ -36,14 +36,14 @@ impl Admin {
     /// | `/health` | no | 200 until the host has stopped, even if groups have failed |
     /// | `/ready` | no | 200 if the host is ready, or 503 with the reason |
     /// | `/metrics` | no | Prometheus metrics, whose number does not depend on the groups |
-    /// | `/status`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
+    /// | `/status`, `/groups`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
     /// | `/groups/{id}/ready` | no | The readiness of one group, or 404 if it is not open |
     /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade` and `backup` |
     ///
-    /// A host becomes ready once the endpoint has run for three seconds, and each group that it
-    /// [has](Groups::list) or [misses](Groups::missing) has caught up, stopped or failed to start.
-    /// It then remains ready, unless the process is shutting down or most of its running groups
-    /// have no leader or are paused.
+    /// A host becomes ready once the endpoint has run for three seconds, and each of its groups
+    /// has caught up, or has had no leader on any host for ten seconds. It then remains ready,
+    /// unless the process is shutting down or most of its groups have no leader, are paused or have
+    /// failed. A group that you have stopped does not count.
     ///
     /// A host sends one backup at a time, and has no dashboard.
     ///
@@ -96,6 +96,7 @@ impl Admin {
             .route("/ready", get(ready).with_state(host.clone()));
         let api = for_each_group(api::routes::<M>().merge(backup::routes::<M>()))
             .route("/status", get(status::report).with_state(host.clone()))
+            .route("/groups", get(status::list).with_state(host.clone()))
             .route("/drain", post(drain).with_state(host.clone()))
             .route("/finish-upgrade", post(finish_upgrade).with_state(host.clone()));
         Routes { public, protected: self.protect(api), stopped }

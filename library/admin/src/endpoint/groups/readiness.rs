@@ -3,8 +3,11 @@
 //! A rolling restart must wait until all groups have caught up, or it could take a quorum down. A
 //! load balancer must not lose the host because of one group. The strict rule therefore applies
 //! only until it has been met once.
+//!
+//! That rule is that *each group that works has caught up here*. A group that fails only on this
+//! host stops a rollout, but one that has no leader anywhere does not.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +25,9 @@ use crate::shutdown::is_shutting_down;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The time in which a wiped host learns from the others which groups it misses.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
+/// The time without any sign of a leader after which a group counts as broken on all hosts. It
+/// covers a few elections.
+const LEADER_TIME: Duration = Duration::from_secs(10);
 /// The number of group ids in a reason.
 const SHOWN_IDS: usize = 5;
 
@@ -37,30 +43,39 @@ fn find_problem<M: RawStateMachine>(host: &Host<M>) -> Option<String> {
     if let Some(reason) = &*host.starting.lock() {
         return Some(reason.clone());
     }
-    let mut running = 0;
+    find_outage(host)
+}
+
+/// Describes the groups that cannot serve requests, if they are the majority.
+fn find_outage<M: RawStateMachine>(host: &Host<M>) -> Option<String> {
+    let mut total = 0;
     let mut unavailable = Vec::new();
     for &group in &host.listing().all {
-        if let GroupState::Running(status) = host.state(group) {
-            running += 1;
-            if status.leader.is_none() || status.apply_error.is_some() {
-                unavailable.push(group);
-            }
+        let is_available = match host.state(group) {
+            GroupState::NotOpen | GroupState::Stopped => continue,
+            GroupState::Failed => false,
+            GroupState::Running(status) => status.leader.is_some() && status.apply_error.is_none(),
+        };
+        total += 1;
+        if !is_available {
+            unavailable.push(group);
         }
     }
-    let problem = "have no leader or are paused";
-    (2 * unavailable.len() > running).then(|| describe(&unavailable, running, problem))
+    let problem = "have no leader, are paused or have failed";
+    (2 * unavailable.len() > total).then(|| describe(&unavailable, total, problem))
 }
 
 /// Lists the groups at each interval, forever, and records when the host has become ready.
 pub(super) async fn monitor<M: RawStateMachine>(host: &Host<M>) {
     let discovered_at = Instant::now() + DISCOVERY_TIME;
-    let mut caught_up = BTreeSet::new();
+    let mut progress = Progress::default();
     loop {
         let now = Instant::now();
         let listed = update_listing(host).await;
         if host.starting.lock().is_some() {
             let reason = match listed {
-                Ok(()) => check_groups(host, &mut caught_up).await,
+                // A host that is cut off sees no leader, although the groups work.
+                Ok(()) => progress.check(host).await.or_else(|| find_outage(host)),
                 Err(error) => Some(format!("cannot list the groups: {}", error.kind())),
             };
             let early = (now < discovered_at).then(|| "the host is starting".into());
@@ -81,23 +96,39 @@ async fn update_listing<M: RawStateMachine>(host: &Host<M>) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks the groups that have not `caught_up` yet, and describes those that delay readiness.
-async fn check_groups<M: RawStateMachine>(
-    host: &Host<M>,
-    caught_up: &mut BTreeSet<u64>,
-) -> Option<String> {
-    let listing = host.listing();
-    let checks = listing
-        .all
-        .difference(caught_up)
-        .map(|&group| async move { has_caught_up(host, group).await.then_some(group) });
-    let passed = join_all(checks).await;
-    caught_up.extend(passed.into_iter().flatten());
-    let others = listing.all.difference(caught_up).copied();
-    let waiting: Vec<u64> =
-        others.filter(|group| !matches!(host.state(*group), GroupState::Stopped)).collect();
-    let problem = "are not open, or have not caught up";
-    (!waiting.is_empty()).then(|| describe(&waiting, listing.all.len(), problem))
+/// The state of the groups since the start.
+#[derive(Default)]
+struct Progress {
+    caught_up: BTreeSet<u64>,
+    /// When each other group was first listed, or last showed a leader.
+    led_at: BTreeMap<u64, Instant>,
+}
+
+impl Progress {
+    /// Checks the groups that have not caught up yet, and describes those that delay readiness.
+    async fn check<M: RawStateMachine>(&mut self, host: &Host<M>) -> Option<String> {
+        let listing = host.listing();
+        let checks = listing
+            .all
+            .difference(&self.caught_up)
+            .map(|&group| async move { has_caught_up(host, group).await.then_some(group) });
+        let passed = join_all(checks).await;
+        self.caught_up.extend(passed.into_iter().flatten());
+        let mut waiting: Vec<u64> = listing.all.difference(&self.caught_up).copied().collect();
+        waiting.retain(|group| self.may_work(host, *group));
+        let problem = "are not running, or have not caught up";
+        (!waiting.is_empty()).then(|| describe(&waiting, listing.all.len(), problem))
+    }
+
+    fn may_work<M: RawStateMachine>(&mut self, host: &Host<M>, group: u64) -> bool {
+        let now = Instant::now();
+        let led_at = self.led_at.entry(group).or_insert(now);
+        let state = host.state(group);
+        if host.groups.has_leader(group) || matches!(state, GroupState::NotOpen) {
+            *led_at = now;
+        }
+        !matches!(state, GroupState::Stopped) && now < *led_at + LEADER_TIME
+    }
 }
 
 async fn has_caught_up<M: RawStateMachine>(host: &Host<M>, group: u64) -> bool {

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use futures_util::future::join_all;
+use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{self, Status};
+use littleraft_groups::HostStatus;
+use tokio::task::spawn_blocking;
 
 use super::host::Host;
 use super::readiness;
-use crate::endpoint::api::check_health;
-use crate::protocol::{HostAddress, HostReport};
+use crate::endpoint::api::{ApiError, ApiResult, check_health};
+use crate::protocol::{GroupReport, HostAddress, HostReport};
 
 /// The number of problems in a report, and the number of warnings.
 const REPORTED_GROUPS_MAX: usize = 20;
@@ -22,7 +25,8 @@ pub(super) async fn report<M: RawStateMachine>(
     State(host): State<Arc<Host<M>>>,
 ) -> Json<HostReport> {
     let listing = host.listing();
-    let checks = join_all(listing.all.iter().map(|&group| check_group(&host, group))).await;
+    let hosts = host.groups.hosts();
+    let checks = join_all(listing.all.iter().map(|&group| check_group(&host, group, &hosts))).await;
     let mut unhealthy = Vec::new();
     let mut warnings = Vec::new();
     for (&group, (problem, warning)) in listing.all.iter().zip(checks) {
@@ -35,12 +39,12 @@ pub(super) async fn report<M: RawStateMachine>(
     unhealthy.truncate(REPORTED_GROUPS_MAX);
     warnings.truncate(REPORTED_GROUPS_MAX);
 
-    let hosts = host.groups.hosts();
     let own = hosts[0].clone();
     let hosts = hosts.into_iter().map(|host| HostAddress {
         id: host.id,
         address: host.address,
         admin_port: host.admin_port,
+        is_down: !host.is_up,
     });
     Json(HostReport {
         id: own.id,
@@ -55,10 +59,35 @@ pub(super) async fn report<M: RawStateMachine>(
     })
 }
 
+/// Lists the groups as they are on the disk now, so that a backup includes the newest ones.
+pub(super) async fn list<M: RawStateMachine>(
+    State(host): State<Arc<Host<M>>>,
+) -> ApiResult<Vec<GroupReport>> {
+    let groups = host.groups.clone();
+    let ids = spawn_blocking(move || groups.list()).await.map_err(ApiError::unavailable)?;
+    let report = |id| match host.groups.get(id) {
+        Ok(replica) => group_report(id, &replica.status()),
+        Err(_) => GroupReport { id, ..GroupReport::default() },
+    };
+    Ok(Json(ids.map_err(ApiError::failed)?.into_iter().map(report).collect()))
+}
+
+fn group_report(id: u64, status: &Status) -> GroupReport {
+    let is_full_voter = |member: &&Member| member.role == Role::Voter && !member.is_witness;
+    let voters = status.membership.members.iter().filter(is_full_voter);
+    GroupReport {
+        id,
+        hosts: voters.map(|member| member.id.0).collect(),
+        version: status.membership.version,
+        leader: status.leader.map(|leader| leader.0),
+    }
+}
+
 /// Returns the problem and the warning of a group.
 async fn check_group<M: RawStateMachine>(
     host: &Host<M>,
     group: u64,
+    hosts: &[HostStatus],
 ) -> (Option<String>, Option<String>) {
     let replica = match host.groups.get(group) {
         Ok(replica) => replica,
@@ -66,16 +95,19 @@ async fn check_group<M: RawStateMachine>(
     };
     match check_health(&host.target(group, BTreeMap::new())).await {
         Ok(report) => {
-            (report.problem.or_else(|| check_followers(&replica.status())), report.warning)
+            (report.problem.or_else(|| check_followers(&replica.status(), hosts)), report.warning)
         }
         Err(_) => (Some("the replica is not running".into()), None),
     }
 }
 
 /// Returns a member that this leader misses. Its own host may not notice, because it has not opened
-/// the group yet, or runs another cluster with the same group id.
-fn check_followers(status: &Status) -> Option<String> {
-    let mut others = status.membership.members.iter().filter(|member| member.id != status.id);
+/// the group yet, or runs another cluster with the same group id. A host that is down is
+/// reported once, and not for each group.
+fn check_followers(status: &Status, hosts: &[HostStatus]) -> Option<String> {
+    let is_down = |id| hosts.iter().any(|host| host.id == id && !host.is_up);
+    let members = status.membership.members.iter();
+    let mut others = members.filter(|member| member.id != status.id && !is_down(member.id.0));
     let absent =
         others.find(|member| status.followers.iter().all(|follower| follower.id != member.id));
     let absent = absent.filter(|_| status.state == status::State::Leader)?;

@@ -27,11 +27,43 @@ fn status_lists_all_hosts_and_their_unhealthy_groups() {
         let status = first.run(&hosts, "status");
         status.stdout().contains("3     666    group 666 cannot start").then_some(status)
     });
-    failed.assert_fails("of 3 hosts are healthy");
+    failed.assert_fails("host 3: ");
     wait(first.get(1).unwrap().stop());
     assert_contains(&first.run(&hosts, "status").stdout(), "1     1      stopped: shutdown");
     drop(third);
     assert_contains(&first.run(&hosts, "status").stdout(), "unreachable");
+}
+
+#[test]
+fn status_blames_only_the_host_that_is_down() {
+    let hosts = Hosts::new();
+    let [first, _second, third] = start_hosts(&hosts, 0..6);
+    first.run_until_success(&hosts, "status");
+    drop(third);
+    until("only host 3 is unhealthy", || {
+        let status = first.run(&hosts, "status --json");
+        let json: serde_json::Value = serde_json::from_str(&status.stdout()).unwrap();
+        let is_healthy = [0, 1, 2].map(|row| json["hosts"][row]["health"] == "ok");
+        is_healthy == [true, true, false] && first.leaders() >= 2
+    });
+    first.run(&hosts, "status").assert_fails("host 3: unreachable");
+}
+
+#[test]
+fn groups_are_listed_and_found_through_any_host() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..0);
+    create(&members[..2], 0..1);
+    create(&members[1..], 7..8);
+    until("both groups are listed", || {
+        let listed = members[0].run(&hosts, "groups --json").json();
+        let row = |index: usize| {
+            json!([listed["groups"][index]["group"], listed["groups"][index]["hosts"]])
+        };
+        [row(0), row(1)] == [json!([0, [1, 2]]), json!([7, [2, 3]])]
+    });
+    members[0].run_until_success(&hosts, "status --group 7");
+    members[0].run(&hosts, "status --group 8").assert_fails("no host that responds has group 8");
 }
 
 #[test]
@@ -62,7 +94,7 @@ fn cluster_commands_apply_to_one_group() {
     let [first, second] = start_hosts(&hosts, 0..2);
     let third = Host::start(&hosts, 3);
     first.run(&hosts, "member list").assert_fails("select one with --group");
-    third.run(&hosts, "member list --group 1").assert_fails("group 1 is not open on this host");
+    third.run(&hosts, "member list --group 1").assert_fails("no host that responds has group 1");
     // The tool finds the second member, although no membership has its admin port.
     let status = first.run_until_success(&hosts, "status --group 1 --json").json();
     assert_eq!(status["members"][1]["health"], "ok");
@@ -73,8 +105,8 @@ fn cluster_commands_apply_to_one_group() {
     first.run(&hosts, "timing set --election 2s --group 1").assert_fails("at least three times");
 
     let added = first.run(&hosts, &format!("member add 3={} --group 1", third.address));
-    assert_contains(&added.text(), "once its host opens group 1");
-    until("the group is missing", || third.missing().unwrap() == [1]);
+    assert_contains(&added.text(), "its host now copies group 1");
+    until("the group is copied", || third.route(1).is_some());
     assert_eq!(first.get(0).unwrap().status().membership.members.len(), 2);
 }
 

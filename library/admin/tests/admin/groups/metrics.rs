@@ -34,11 +34,25 @@ fn counters_keep_the_events_of_removed_groups() {
         wait(replica.take_snapshot());
     }
     until("both snapshots are counted", || taken() >= 2.0);
+    let succeeded = || value(&host, r#"proposals_total{outcome="succeeded"}"#);
+    until("both proposals are counted", || succeeded() == 2.0);
     wait(host.get(0).unwrap().stop());
     until("a stopped group", || value(&host, "groups_stopped") == 1.0);
     host.remove(0).unwrap();
     until("no stopped group", || value(&host, "groups_stopped") == 0.0);
     assert!(taken() >= 2.0);
+    wait(host.get(1).unwrap().propose(1));
+    assert_eq!(succeeded(), 3.0);
+}
+
+#[test]
+fn alerts_use_metrics_that_exist() {
+    let hosts = Hosts::new();
+    let metrics = Host::start(&hosts, 1).client().get("/metrics").text();
+    let words =
+        include_str!("../../../deploy/group-alerts.yml").split([' ', '(', ')', '[', '{', '\n']);
+    let names: Vec<_> = words.filter(|word| word.starts_with("little_raft_")).collect();
+    assert!(names.len() > 10 && names.iter().all(|name| metrics.contains(name)), "{names:?}");
 }
 
 #[test]

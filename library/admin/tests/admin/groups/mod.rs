@@ -3,6 +3,7 @@
 mod commands;
 mod metrics;
 mod probes;
+mod restore;
 
 use std::io;
 use std::ops::{Deref, Range};
@@ -32,11 +33,18 @@ impl Host {
     }
 
     fn start_at(hosts: &Hosts, id: u64, address: String) -> Self {
+        Self::start_broken(hosts, id, address, BROKEN)
+    }
+
+    /// Starts a host on which the group `broken` fails to start.
+    fn start_broken(hosts: &Hosts, id: u64, address: String, broken: u64) -> Self {
         let config = hosts.config.clone();
         let options = Options::new(id, &address, hosts.path(&id.to_string()));
-        let groups = Groups::start(options, move |group, builder| match group {
-            BROKEN => Err(StartError::io("cannot start", io::Error::other("private data"))),
-            _ => builder.config(config.clone()).start(Counter::default),
+        let groups = Groups::start(options, move |group, builder| {
+            if group == broken {
+                return Err(StartError::io("cannot start", io::Error::other("private data")));
+            }
+            builder.config(config.clone()).start(Counter::default)
         });
         let groups = groups.unwrap();
         let endpoint = admin().serve_groups(&groups, "127.0.0.1:0").unwrap().to_string();

@@ -10,14 +10,13 @@ use crate::fixture::{Hosts, assert_contains, wait};
 use crate::probes::{assert_not_ready, await_ready};
 
 #[test]
-fn stopped_and_failed_groups_leave_the_host_ready() {
+fn stopped_groups_and_those_that_work_nowhere_leave_the_host_ready() {
     let hosts = Hosts::new();
     create_directory(&hosts, 1, BROKEN);
     let [host] = start_hosts(&hosts, 0..3);
     wait(host.get(0).unwrap().stop());
-    // A group that the application has not opened yet delays readiness.
-    assert_not_ready(&host.endpoint, "1 of 4 groups are not open, or have not caught up (666)");
-    host.open(BROKEN).unwrap_err();
+    // The group may have a leader on other hosts.
+    assert_not_ready(&host.endpoint, "1 of 4 groups are not running, or have not caught up (666)");
     let client = host.client();
     await_ready(&client);
 
@@ -39,11 +38,35 @@ fn wiped_host_is_ready_once_it_votes_again() {
     drop(third);
     hosts.wipe(3);
     let third = Host::start_at(&hosts, 3, address);
-    assert_not_ready(&third.endpoint, "2 of 2 groups are not open, or have not caught up (0, 1)");
-    assert_eq!(super::metrics::value(&third, "groups_missing"), 2.0);
-    let replicas = [0, 1].map(|group| third.open(group).unwrap());
     await_ready(&third.client());
-    assert!(replicas.iter().all(|replica| replica.status().is_voter));
+    assert!((0..2).all(|group| third.get(group).unwrap().status().is_voter));
+}
+
+#[test]
+fn group_that_fails_only_here_stops_a_rollout_but_one_without_a_quorum_does_not() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..4);
+    members[..2].iter().for_each(|host| wait(host.get(0).unwrap().stop()));
+    let [_first, _second, third] = members;
+    let address = third.address.clone();
+    drop(third);
+    let third = Host::start_broken(&hosts, 3, address.clone(), 3);
+    assert_not_ready(
+        &third.endpoint,
+        "2 of 4 groups are not running, or have not caught up (0, 3)",
+    );
+    // Group 0 is excused, so the time that both groups get has passed.
+    assert_not_ready(&third.endpoint, "1 of 4 groups are not running, or have not caught up (3)");
+    drop(third);
+    await_ready(&Host::start_at(&hosts, 3, address).client());
+}
+
+#[test]
+fn host_whose_groups_have_all_failed_is_not_ready() {
+    let hosts = Hosts::new();
+    create_directory(&hosts, 1, BROKEN);
+    let host = Host::start(&hosts, 1);
+    assert_not_ready(&host.endpoint, "1 of 1 groups have no leader, are paused or have failed");
 }
 
 #[test]
@@ -59,7 +82,10 @@ fn host_is_not_ready_while_most_groups_have_no_leader() {
     lose_quorum(0);
     await_ready(&client);
     lose_quorum(2);
-    assert_not_ready(&first.endpoint, "2 of 3 groups have no leader or are paused (0, 2)");
+    assert_not_ready(
+        &first.endpoint,
+        "2 of 3 groups have no leader, are paused or have failed (0, 2)",
+    );
     second.open(2).unwrap();
     await_ready(&client);
 }
@@ -71,7 +97,8 @@ fn only_probes_and_metrics_are_public() {
     let unprotected = Admin::new().serve_groups(&host, "127.0.0.1:0");
     assert!(matches!(unprotected, Err(ServeError::NoCredentials)));
     let client = host.client();
-    for path in ["/status", "/groups/0/status", "/groups/0/backup", "/groups/9/members"] {
+    for path in ["/status", "/groups", "/groups/0/status", "/groups/0/backup", "/groups/9/members"]
+    {
         assert_eq!(client.get(path).code, 401, "{path}");
     }
     for path in

@@ -1,0 +1,136 @@
+//! `restore --host-dir`, which restores groups.
+//!
+//! Each group is written to `restored/ID` in the directory of its host. The host installs it when
+//! it starts, or within a second if it is running.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use littleraft::disk::{Disk, RealDisk};
+
+use super::Error;
+use super::groups::{FAILURES, PLACEMENT, Placement, file_name};
+use super::work_dir::WorkDir;
+use crate::offline::preserve_owner;
+
+/// The id and the address of each member.
+type Members = Vec<(u64, String)>;
+
+/// What the operator has requested.
+pub(super) struct HostRestore<'a> {
+    /// A directory with all groups, or the file of one.
+    pub backup: &'a Path,
+    pub dir: &'a Path,
+    pub id: u64,
+    pub hosts: &'a Members,
+    pub group: Option<u64>,
+}
+
+/// One group that this host restores.
+pub(super) struct Step {
+    pub group: u64,
+    pub backup: PathBuf,
+    pub members: Members,
+}
+
+impl HostRestore<'_> {
+    /// Returns the groups that this host restores, without changing anything.
+    pub(super) fn plan(&self) -> Result<Vec<Step>, Error> {
+        let Some(group) = self.group else {
+            self.check_new_host()?;
+            let steps = self.steps()?.into_values();
+            return Ok(steps
+                .filter(|step| step.members.iter().any(|(id, _)| *id == self.id))
+                .collect());
+        };
+        let step = if self.backup.is_dir() {
+            self.steps()?
+                .remove(&group)
+                .ok_or_else(|| invalid(format!("the backup has no group {group}")))?
+        } else {
+            Step { group, backup: self.backup.into(), members: self.hosts.clone() }
+        };
+        // The other members start empty, and only the lowest one can supply the state.
+        match step.members.iter().map(|(id, _)| *id).min() {
+            Some(founder) if founder != self.id => Err(invalid(format!(
+                "restore group {group} on host {founder}, its member with the lowest ID"
+            ))),
+            _ => Ok(vec![step]),
+        }
+    }
+
+    /// Lets `fill` create a data directory, and passes that to the host once it is complete.
+    pub(super) fn stage(
+        &self,
+        group: u64,
+        old_cluster: u64,
+        fill: impl FnOnce(&Path) -> Result<u64, Error>,
+    ) -> Result<(), Error> {
+        let restored = self.dir.join("restored");
+        preserve_owner(&restored, || RealDisk.create_dir(&restored))?;
+        let work_dir = WorkDir::temporary(&restored)?;
+        let [staged, earlier] = ["new", "earlier"].map(|name| work_dir.path().join(name));
+        preserve_owner(&restored, || -> Result<(), Error> {
+            RealDisk.create_dir(&staged)?;
+            fill(&staged.join("data"))?;
+            if self.group.is_some() {
+                RealDisk.replace_file(&staged.join("replaces"), &old_cluster.to_le_bytes())?;
+            }
+            Ok([staged.join("data"), staged.clone()]
+                .iter()
+                .try_for_each(|dir| RealDisk.sync_dir(dir))?)
+        })?;
+        let target = restored.join(group.to_string());
+        // A repeated command replaces its own output.
+        if target.try_exists()? {
+            fs::rename(&target, earlier)?;
+        }
+        fs::rename(staged, target)?;
+        Ok(RealDisk.sync_dir(&restored)?)
+    }
+
+    /// A group returns to its hosts if all of them are listed, and otherwise has all listed hosts.
+    fn steps(&self) -> Result<BTreeMap<u64, Step>, Error> {
+        let step = |(group, former): (u64, Vec<u64>)| {
+            let mut members = self.hosts.clone();
+            if former.iter().all(|id| members.iter().any(|(listed, _)| listed == id)) {
+                members.retain(|(id, _)| former.contains(id));
+            }
+            (group, Step { group, backup: self.backup.join(file_name(group)), members })
+        };
+        Ok(self.placement()?.into_iter().map(step).collect())
+    }
+
+    fn placement(&self) -> Result<Placement, Error> {
+        if self.backup.is_file() {
+            return Err(invalid(
+                "the backup is a single file, so choose its group with --group".into(),
+            ));
+        }
+        if let Ok(reasons) = fs::read_to_string(self.backup.join(FAILURES)) {
+            eprintln!("warning: the backup may lack groups ({reasons})");
+        }
+        let path = self.backup.join(PLACEMENT);
+        let read = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+        read.map_err(|source| Error::Backup { path, source })
+    }
+
+    /// One command must not roll back every group of a working host.
+    fn check_new_host(&self) -> Result<(), Error> {
+        let is_used =
+            |name| fs::read_dir(self.dir.join(name)).is_ok_and(|mut all| all.next().is_some());
+        if is_used("groups") || is_used("removed") {
+            return Err(invalid(format!(
+                "{} already has groups; restore one of them with --group, or stop all hosts and \
+                 move their directories aside",
+                self.dir.display()
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn invalid(text: String) -> Error {
+    io::Error::new(io::ErrorKind::InvalidInput, format!("{text}; nothing was changed")).into()
+}

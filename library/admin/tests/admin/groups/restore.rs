@@ -1,0 +1,99 @@
+//! Backups and restores of all groups, and of one group on running hosts.
+
+use littleraft::membership::MemberChange;
+use littleraft_test_support::{until, until_some};
+
+use super::{Host, create, start_hosts};
+use crate::fixture::machines::{App, Counter};
+use crate::fixture::{Hosts, wait};
+
+/// Returns the flags that restore groups on the host `id`.
+fn flags(id: u64, addresses: &[String]) -> String {
+    let members: Vec<_> = (1..).zip(addresses).map(|(id, at)| format!("{id}={at}")).collect();
+    format!("--host-dir {id} --id {id} --members {}", members.join(","))
+}
+
+fn total(host: &Host, group: u64) -> Option<u64> {
+    host.route(group)?.read(Counter::total).wait().ok()
+}
+
+#[test]
+fn all_groups_return_to_their_hosts() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 9..10);
+    create(&members[..2], 0..1);
+    create(&members[1..], 1..2);
+    for group in [0, 1] {
+        wait(members[1].get(group).unwrap().propose(10 + group));
+    }
+    wait(members[0].delete(9));
+    until("the deletion is complete", || members.iter().all(|host| host.get(9).is_err()));
+    assert_eq!(
+        members[1].run(&hosts, "backup all").text(),
+        "saved 2 groups of the hosts {1, 2, 3} in all\n"
+    );
+    members[1].run(&hosts, "backup all").assert_fails("already exists");
+    let addresses = members.each_ref().map(|host| host.address.clone());
+    hosts.run(&format!("restore all {}", flags(1, &addresses))).assert_fails("already has groups");
+    drop(members);
+
+    let members = [1, 2, 3].map(|id| {
+        hosts.wipe(id);
+        hosts.run(&format!("restore all {}", flags(id, &addresses))).text();
+        Host::start_at(&hosts, id, addresses[id as usize - 1].clone())
+    });
+    for (host, group) in [(0, 0), (1, 0), (1, 1), (2, 1)] {
+        assert_eq!(until_some("a read", || total(&members[host], group)), 10 + group);
+    }
+    assert_eq!(members.each_ref().map(|host| host.list().unwrap()), [vec![0], vec![0, 1], vec![1]]);
+}
+
+#[test]
+fn one_group_is_restored_while_the_hosts_run() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..3);
+    let addresses = members.each_ref().map(|host| host.address.clone());
+    let [first, second, third] = members;
+    let add_to_all =
+        |amount| (0..3).for_each(|group| wait(first.get(group).unwrap().propose(amount)));
+    add_to_all(1);
+    first.run(&hosts, "backup all").text();
+    add_to_all(100);
+    wait(first.delete(2));
+    let untouched = second.get(0).unwrap();
+    drop(third);
+
+    let restore =
+        |id, group| hosts.run(&format!("restore all --group {group} {}", flags(id, &addresses)));
+    restore(2, 1).assert_fails("on host 1");
+    for group in [1, 2] {
+        restore(1, group).text();
+    }
+    until("the old data is kept", || hosts.path("2/kept/1/1/data/identity").exists());
+    let third = Host::start_at(&hosts, 3, addresses[2].clone());
+    for host in [&first, &second, &third] {
+        until("both groups are restored", || {
+            [1, 2].map(|group| total(host, group)) == [Some(1); 2]
+        });
+    }
+    assert_eq!(wait(untouched.read(Counter::total)), 101);
+}
+
+#[test]
+fn restore_ends_a_group_that_has_moved_since_the_backup() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..0);
+    create(&members[..1], 7..8);
+    wait(members[0].get(7).unwrap().propose(1));
+    members[0].run(&hosts, "backup all").text();
+    for (from, to) in members.iter().zip(&members[1..]) {
+        let change = MemberChange::new().replace(from.id, to.id, &to.address);
+        let _moving = from.get(7).unwrap().change_members(change);
+        until("the group has moved", || from.get(7).is_err() && to.route(7).is_some());
+    }
+    wait(members[2].get(7).unwrap().propose(100));
+    let addresses = members.each_ref().map(|host| host.address.clone());
+    hosts.run(&format!("restore all --group 7 {}", flags(1, &addresses))).text();
+    assert_eq!(until_some("a read", || total(&members[0], 7)), 1);
+    assert!(members[2].list().unwrap().is_empty() && hosts.path("3/kept/7").exists());
+}
