@@ -13,6 +13,8 @@ import time
 from pathlib import Path
 
 HOSTS = (1, 2, 3)
+# A host that has none of the initial groups.
+SPARE_HOST = 4
 TIMEOUT_SECONDS = 90
 
 
@@ -21,6 +23,8 @@ class ClusterError(Exception):
 
 
 class Cluster:
+    hosts = HOSTS
+
     def __init__(self, groups, directory):
         self.groups = groups
         self.directory = Path(directory)
@@ -38,7 +42,7 @@ class Cluster:
     def start(self, host, command):
         # The addresses contain the process id, so that several scripts can run at once.
         high, low = divmod(os.getpid() % 65536, 256)
-        addresses = [f"127.{high}.{low}.{member}:7001" for member in HOSTS]
+        addresses = [f"127.{high}.{low}.{member}:7001" for member in self.hosts]
         arguments = map(str, [*command, self.groups, host, self.data_dir(host), *addresses])
         self.processes[host] = subprocess.Popen(list(arguments), text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 

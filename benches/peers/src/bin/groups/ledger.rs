@@ -8,11 +8,11 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
-use std::{process, thread};
 
 use futures::future::{join_all, try_join_all};
-use littleraft::config::Config;
+use littleraft::config::{Config, Tls};
 use littleraft::error::ProposeError;
 use littleraft::status::Event;
 use littleraft::{Context, Replica, StateMachine};
@@ -22,14 +22,15 @@ use serde_json::{Value, json};
 use tokio::runtime::Builder;
 use tokio::time::sleep;
 
-use crate::{Host, Result, serve, start_each};
+use crate::{Host, Result, serve, tenants};
 
 const SNAPSHOT_ENTRIES: u64 = 50;
 /// The number is small, so that a host often needs a snapshot after a kill or a pause.
 const RETAINED_ENTRIES: u64 = 5;
 /// The cause of the repair that follows a wipe.
 const WIPE_CAUSE: &str = "its data directory was empty";
-/// The pause between two writes of a client, and between two searches for missing groups.
+const SECRET: &str = "a secret for hosts that run only on loopback";
+/// The pause between two writes of a client.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Identifies a write within its group. Each process is a writer, and counts from one.
@@ -143,7 +144,7 @@ pub async fn run(host: &Host, create: bool, writer: u64, journal: &Path) -> Resu
         let clients = clients.clone();
         move || clients.run(count)
     }));
-    serve(async |name, _| match name {
+    serve(async |name, numbers| match name {
         "write" => {
             host.write_to_all(&groups, None).await;
             Ok(Value::Null)
@@ -163,42 +164,29 @@ pub async fn run(host: &Host, create: bool, writer: u64, journal: &Path) -> Resu
             };
             Ok(json!(try_join_all((0..count).map(read)).await?))
         }
-        _ => Err(format!("invalid request: {name}").into()),
+        _ => tenants::respond(host, &groups, name, numbers),
     })
     .await
 }
 
 fn start(host: &Host, create: bool, journal: Arc<Journal>) -> Result<Groups<Ledger>> {
-    let groups = Groups::start(host.options(), |_, builder| {
+    let mut options = host.options();
+    options.tls = Some(Tls::from_secrets([SECRET]));
+    let groups = Groups::start(options, |_, builder| {
         let mut config = Config::default();
         config.snapshot_entries = Some(SNAPSHOT_ENTRIES);
         config.retained_entries = Some(RETAINED_ENTRIES);
         builder.config(config).start(Ledger::default)
     })?;
-    groups.observe(move |group, event| journal.observe(group, event));
-    if create {
-        host.create_groups(&groups)?;
-    } else {
-        open(&groups, &groups.list()?)?;
-    }
-    let background = groups.clone();
-    thread::spawn(move || {
-        if let Err(error) = open_missing(&background) {
-            eprintln!("cannot open the missing groups: {error}");
-            process::exit(1);
+    let count = host.groups;
+    // The other groups are tenants, which stop when they leave.
+    groups.observe(move |group, event| {
+        if group < count {
+            journal.observe(group, event);
         }
     });
-    Ok(groups)
-}
-
-/// Opens groups as they are reported missing, and returns only after an error.
-fn open_missing(groups: &Groups<Ledger>) -> Result<()> {
-    loop {
-        open(groups, &groups.missing()?)?;
-        thread::sleep(PAUSE);
+    if create {
+        host.create_groups(&groups)?;
     }
-}
-
-fn open(groups: &Groups<Ledger>, ids: &[u64]) -> Result<()> {
-    start_each(ids, |group| Ok(groups.open(group).map(drop)?))
+    Ok(groups)
 }

@@ -3,6 +3,7 @@
 mod counter;
 mod ledger;
 mod slow_disk;
+mod tenants;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use littleraft_groups::{Groups, Options};
 use serde_json::Value;
 use tokio::time::sleep;
 
-/// The number of threads that create or open groups, each of which waits for the disk.
+/// The number of threads that create groups, each of which waits for the disk.
 const STARTING_THREADS: usize = 16;
 /// The pause after a failed request.
 const BACKOFF: Duration = Duration::from_millis(20);
@@ -33,7 +34,7 @@ enum Mode {
     },
     /// Runs ledgers under continuous writes, for `check-groups`.
     Ledger {
-        /// Creates the groups. Otherwise, the host opens those that it has or is missing.
+        /// Creates the groups, which the other hosts then open by themselves.
         #[arg(long)]
         create: bool,
         /// A number that no other process of the cluster has used.
@@ -51,7 +52,7 @@ struct Host {
     groups: u64,
     id: u64,
     dir: PathBuf,
-    /// The addresses of all hosts, whose ids start at one.
+    /// The addresses of all hosts, whose ids start at one. The first three have these groups.
     #[arg(required = true)]
     addresses: Vec<String>,
 }
@@ -63,7 +64,9 @@ impl Host {
 
     fn create_groups<M: RawStateMachine>(&self, groups: &Groups<M>) -> Result<()> {
         let ids: Vec<_> = (0..self.groups).collect();
-        start_each(&ids, |group| Ok(groups.create(group, (1..).zip(&self.addresses)).map(drop)?))
+        start_each(&ids, |group| {
+            Ok(groups.create(group, (1..=3).zip(&self.addresses)).map(drop)?)
+        })
     }
 
     /// Waits until each group is open, and has applied `command` on this host.
