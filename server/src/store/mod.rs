@@ -290,7 +290,7 @@ impl Store {
             Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
         let kind = kind.ok_or_else(|| unknown("unrecognized type".into()))?;
         if matches!(&kind, Kind::Txn(request) if check::has_unknown_operation(request)) {
-            return Err(unknown("unrecognized operation in a transaction".into()));
+            return Err(unknown("unrecognized operation in a transaction".into()).into());
         }
         permissions::check_permission(&state, &caller.unwrap_or_default(), &kind)?;
         execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
