@@ -8,7 +8,7 @@ use std::{io, thread};
 use littleraft::disk::{Disk, DiskFile, DiskLock};
 
 use super::file::File;
-use super::{LOG_DIR, Move, STATE_DIR, SimDisk};
+use super::{LOG_DIR, Move, STATE_DIR, SimDisk, State};
 
 struct SimFile {
     disk: SimDisk,
@@ -64,6 +64,9 @@ impl Disk for SimDisk {
         if files.is_empty() {
             return Err(io::ErrorKind::NotFound.into());
         }
+        // A deleted file must not return at its old path once its directory has moved.
+        let State { live, durable, .. } = &mut *state;
+        durable.retain(|path, _| !path.starts_with(from) || live.contains_key(path));
         for (old, new, id) in &files {
             state.live.remove(old);
             state.live.insert(new.clone(), *id);
