@@ -23,6 +23,13 @@ pub(super) enum Error {
         .0.join(", ")
     )]
     Unreachable(Vec<String>),
+    /// All known hosts are healthy, but other endpoints have not responded, for these reasons.
+    #[error(
+        "some endpoints do not respond ({}); if their hosts were replaced, remove them from \
+         --endpoints",
+        .0.join(", ")
+    )]
+    SilentEndpoints(Vec<String>),
     /// These two endpoints belong to different clusters, each of which has a leader.
     #[error(
         "{0} and {1} belong to different clusters; nothing was changed; run `status` with each as the only endpoint"

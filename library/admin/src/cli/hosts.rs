@@ -71,7 +71,7 @@ pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), E
         return Err(Error::UnhealthyHosts(problems));
     }
     // A wiped host is healthy and lists no other host, until one of them reaches it.
-    if errors.is_empty() { Ok(()) } else { Err(Error::Unreachable(errors)) }
+    if errors.is_empty() { Ok(()) } else { Err(Error::SilentEndpoints(errors)) }
 }
 
 /// Follows the hosts that each report lists, because a host lists only those that share its groups.

@@ -106,12 +106,13 @@ impl RestoreArgs {
         }
         let groups: Vec<u64> = steps.iter().map(|step| step.group).collect();
         let text = match group {
-            Some(group) => format!(
-                "restored group {group}; once all its hosts run, it serves requests within a minute"
-            ),
+            Some(group) if host.await_host(*group) => {
+                format!("restored group {group}; if all its hosts run, it starts in 20 seconds")
+            }
+            Some(group) => format!("host {id} replaces group {group} as soon as it runs"),
             None => format!(
-                "restored {} groups on host {id}\nRepeat this on each other host, and then start \
-                 all of them.",
+                "restored {} groups on host {id}\nOnce you have restored each host, start all of \
+                 them.",
                 groups.len()
             ),
         };

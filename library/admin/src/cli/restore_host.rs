@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 use littleraft::disk::{Disk, RealDisk};
 
@@ -13,6 +14,10 @@ use super::Error;
 use super::groups::{FAILURES, PLACEMENT, Placement, file_name};
 use super::work_dir::WorkDir;
 use crate::offline::preserve_owner;
+
+/// The time within which a running host stops the old replica, and installs the restored one.
+const PICKUP_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The id and the address of each member.
 type Members = Vec<(u64, String)>;
@@ -88,6 +93,16 @@ impl HostRestore<'_> {
         }
         fs::rename(staged, target)?;
         Ok(RealDisk.sync_dir(&restored)?)
+    }
+
+    /// Returns whether a running host has taken the group, so that the old one has stopped.
+    pub(super) fn await_host(&self, group: u64) -> bool {
+        let staged = self.dir.join("restored").join(group.to_string());
+        let deadline = Instant::now() + PICKUP_TIMEOUT;
+        while staged.exists() && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
+        !staged.exists()
     }
 
     /// A group returns to its hosts if all of them are listed, and otherwise has all listed hosts.

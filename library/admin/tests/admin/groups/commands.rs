@@ -72,7 +72,7 @@ fn status_fails_if_an_empty_host_is_the_only_one_that_responds() {
     let empty = Host::start(&hosts, 1);
     empty.run_until_success(&hosts, "status");
     let status = hosts.run(&format!("status --endpoints {},{}", empty.endpoint, free_address()));
-    status.assert_fails("no replica has returned");
+    status.assert_fails("some endpoints do not respond");
 }
 
 #[test]

@@ -68,6 +68,7 @@ fn one_group_is_restored_while_the_hosts_run() {
     restore(2, 1).assert_fails("on host 1");
     for group in [1, 2] {
         restore(1, group).text();
+        assert_ne!(total(&first, group), Some(101), "the old group should have stopped");
     }
     until("the old data is kept", || hosts.path("2/kept/1/1/data/identity").exists());
     let third = Host::start_at(&hosts, 3, addresses[2].clone());

@@ -37,7 +37,7 @@ pub(super) struct Bootstrap {
     is_adopted: bool,
     /// The factor by which the pings of a cluster are less frequent than usual.
     interval_factor: u32,
-    /// The time and the source of the latest ping from a cluster that blocks the bootstrap.
+    /// Until when the latest ping from an existing cluster blocks the bootstrap, and its source.
     existing: Option<(Instant, String)>,
     /// The time of the first attempt at a bootstrap with the current members.
     started_at: Option<Instant>,
@@ -69,14 +69,19 @@ impl Bootstrap {
 
     /// Handles a ping that was meant for the directory `to`.
     pub(super) fn handle_ping(&mut self, now: Instant, own: &Applicant, to: MemberId, ping: &Ping) {
-        let is_blocking = match own.data {
+        match own.data {
             // A restore abandons the existing cluster, but must not run beside it. A minority of
             // it has no leader, and the restored cluster itself lists this directory.
-            DiskContents::Restored(_) => ping.is_caught_up && to != own.id,
-            _ => ping.settings_hash == self.settings_hash(),
-        };
-        if is_blocking {
-            self.existing = Some((now, ping.source.clone()));
+            DiskContents::Restored(_) if ping.is_caught_up && to != own.id => {
+                self.existing = Some((now + PING_LIFETIME, ping.source.clone()));
+                self.started_at = Some(now);
+            }
+            DiskContents::Restored(_) => {}
+            _ if ping.settings_hash == self.settings_hash() => {
+                let until = now + self.interval_factor * PING_LIFETIME;
+                self.existing = Some((until, ping.source.clone()));
+            }
+            _ => {}
         }
     }
 
@@ -322,8 +327,8 @@ impl Bootstrap {
 
     /// Returns the source of a recent ping that blocks the bootstrap.
     fn blocked_by(&self, now: Instant) -> Option<String> {
-        let (at, source) = self.existing.as_ref()?;
-        (now < *at + self.interval_factor * PING_LIFETIME).then(|| source.clone())
+        let (until, source) = self.existing.as_ref()?;
+        (now < *until).then(|| source.clone())
     }
 
     fn settings_hash(&self) -> u64 {
