@@ -40,11 +40,12 @@ fn status_blames_only_the_host_that_is_down() {
     let [first, _second, third] = start_hosts(&hosts, 0..6);
     first.run_until_success(&hosts, "status");
     drop(third);
+    let misses_a_follower = |group| first.get(group).unwrap().status().followers.len() == 1;
     until("only host 3 is unhealthy", || {
+        let has_noticed = (0..6).any(misses_a_follower);
         let status = first.run(&hosts, "status --json");
         let json: serde_json::Value = serde_json::from_str(&status.stdout()).unwrap();
-        let is_healthy = [0, 1, 2].map(|row| json["hosts"][row]["health"] == "ok");
-        is_healthy == [true, true, false] && first.leaders() >= 2
+        has_noticed && [0, 1].map(|row| json["hosts"][row]["health"] == "ok") == [true; 2]
     });
     first.run(&hosts, "status").assert_fails("host 3: unreachable");
 }
