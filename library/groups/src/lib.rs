@@ -73,6 +73,7 @@
 //! | `directory` | The files of a host. |
 //! | `departure` | The record of a group that has left a host. |
 //! | `limits` | The resource limits per group and per process. |
+//! | `locks` | A lock for each group. |
 //! | `options` | The settings. |
 //! | `error` | The errors. |
 
@@ -87,6 +88,7 @@ mod error;
 mod groups;
 mod leaders;
 mod limits;
+mod locks;
 mod manager;
 mod node;
 mod options;

@@ -10,12 +10,13 @@ use littleraft::internal::{GroupSettings, SharedLimits};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use crate::departure::{Departure, End, Notice};
 use crate::directory::Directory;
 use crate::error::Error;
 use crate::limits;
+use crate::locks::Locks;
 use crate::node::Node;
 use crate::options::Options;
 use crate::transport::{Call, Link};
@@ -294,29 +295,4 @@ pub(crate) fn accepts(departure: Option<&Departure>, invitation: &Call) -> bool 
         invitation.cluster.is_some_and(|cluster| !departure.ends(cluster))
             && departure.directory_id != Some(invitation.directory_id)
     })
-}
-
-/// A lock for each group.
-#[derive(Default)]
-struct Locks {
-    held: Mutex<BTreeSet<u64>>,
-    released: Condvar,
-}
-
-struct Guard<'a>(&'a Locks, u64);
-
-impl Locks {
-    fn lock(&self, group: u64) -> Guard<'_> {
-        let mut held = self.held.lock();
-        self.released.wait_while(&mut held, |held| held.contains(&group));
-        held.insert(group);
-        Guard(self, group)
-    }
-}
-
-impl Drop for Guard<'_> {
-    fn drop(&mut self) {
-        self.0.held.lock().remove(&self.1);
-        self.0.released.notify_all();
-    }
 }
