@@ -29,7 +29,7 @@ const SNAPSHOT_ENTRIES: u64 = 50;
 const RETAINED_ENTRIES: u64 = 5;
 /// The cause of the repair that follows a wipe.
 const WIPE_CAUSE: &str = "its data directory was empty";
-const SECRET: &str = "a secret for hosts that run only on loopback";
+const SECRET: &str = "a-secret-for-hosts-that-run-only-on-loopback";
 /// The pause between two writes of a client.
 const PAUSE: Duration = Duration::from_millis(50);
 
