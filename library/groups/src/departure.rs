@@ -3,7 +3,7 @@
 //! A host deletes data only on proof: its own log, or a [`Departure`] from another host. Silence is
 //! not proof.
 
-use littleraft_core::Identity;
+use littleraft_core::{Identity, codec};
 use minicbor::{Decode, Encode};
 
 /// The fact that a data directory, or a whole cluster, no longer belongs to a group. It stays true,
@@ -16,7 +16,7 @@ pub(crate) struct Departure {
     #[n(1)]
     pub(crate) directory_id: Option<u64>,
     /// What has happened to the cluster, unless it continues on other hosts.
-    #[n(2)]
+    #[cbor(n(2), decode_with = "codec::optional")]
     pub(crate) end: Option<End>,
     /// The last known members, which know more.
     #[n(3)]
@@ -65,5 +65,21 @@ impl Departure {
     pub(crate) fn covers(&self, identity: Identity) -> bool {
         self.cluster == Some(identity.cluster)
             && (self.end.is_some() || self.directory_id == Some(identity.directory_id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_record_is_readable_unless_its_end_is_unknown() {
+        let decode = |end: u8| minicbor::decode::<Departure>(&[0x84, 1, 2, end, 0x81, 0x61, b'a']);
+        let addresses = vec!["a".into()];
+        let end = Some(End::Deleted);
+        let expected = Departure { cluster: Some(1), directory_id: Some(2), end, addresses };
+        assert_eq!(decode(0).unwrap(), expected);
+        assert_eq!(decode(1).unwrap().end, Some(End::Restored));
+        decode(2).unwrap_err();
     }
 }

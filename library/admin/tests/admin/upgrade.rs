@@ -136,7 +136,7 @@ fn paused_groups_and_their_host_are_not_ready() {
     for group in 0..2 {
         wait(old.groups.get(group).unwrap().status_when(|status| status.apply_error.is_some()));
     }
-    assert_not_ready(&old.endpoint, "2 of 2 groups have no leader or are paused");
+    assert_not_ready(&old.endpoint, "2 of 2 groups have no leader, are paused or have failed");
     let group = Client::anonymous(&old.endpoint).get("/groups/0/ready");
     assert_eq!(group.code, 503);
     assert_contains(&group.text(), "has paused the state machine");
