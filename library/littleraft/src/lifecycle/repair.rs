@@ -83,12 +83,12 @@ impl<M: RawStateMachine> Lifecycle<M> {
     /// Lets the application close the state's files. Requests fail in the meantime, because its
     /// hook may wait for code that waits for a request.
     fn release_state_files(&mut self) {
-        self.resources.requests.watches.clear();
+        self.queues.requests.watches.clear();
         if let Some(hook) = &mut self.before_repair {
-            self.resources.requests.close(&self.resources.status);
+            self.queues.requests.close(&self.resources.status);
             hook();
         }
-        self.resources.requests.reopen();
+        self.queues.requests.reopen();
     }
 
     async fn rejoin(

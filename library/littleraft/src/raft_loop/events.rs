@@ -3,9 +3,8 @@
 use std::mem;
 use std::time::Duration;
 
-use littleraft_core::{RaftEvent, ReplicaId};
+use littleraft_core::{Raft, RaftEvent, ReplicaId};
 
-use crate::raft_loop::shared_core::Core;
 use crate::status::Event;
 use crate::status::event::detail::Detail;
 
@@ -32,9 +31,13 @@ impl EventCollector {
         }
     }
 
-    /// Adds the events of one step to those in `core`.
-    pub(super) fn collect(&mut self, core: &mut Core, raft_events: Vec<RaftEvent>) {
-        let Core { raft, events, .. } = core;
+    /// Adds the events of one step to `events`.
+    pub(super) fn collect(
+        &mut self,
+        raft: &Raft,
+        raft_events: Vec<RaftEvent>,
+        events: &mut Vec<Event>,
+    ) {
         events.extend(
             raft_events
                 .into_iter()

@@ -40,7 +40,7 @@ impl TimerHold {
         if pause > core.raft.election_timeout() && core.is_leader() {
             self.hold(now, pause);
         }
-        if let Some(outage) = core.outages.update(&core.raft, core.now.cluster) {
+        if let Some(outage) = core.take_outage() {
             self.hold(now, outage);
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Replica;
 use crate::error::ReadError;
-use crate::raft_loop::requests::Request;
+use crate::raft_loop::requests::channels::Request;
 use crate::runtime::pending::{Pending, Responder};
 use crate::state_machine::raw::RawStateMachine;
 use crate::workers::apply::{ApplyWork, StateRead};

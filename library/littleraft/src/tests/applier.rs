@@ -90,7 +90,7 @@ fn read_after_a_pending_snapshot_fails_at_shutdown() {
     install(&env, &queue, snapshot_at(9, 1));
     let after = read(&queue, |_, applied| applied);
     env.workers.status.record_stop(StopReason::Requested);
-    env.workers.cancellation.cancel();
+    env.workers.cancel();
     env.tasks.run();
     assert_eq!(outcome(before), Ok(0));
     assert_eq!(outcome(after), Err(Unavailable::Stopped.into()));

@@ -46,7 +46,7 @@ impl LeaderQueries {
         if self.sent.is_empty() {
             self.repeat_at = Some(core.now.monotonic + core.raft.election_timeout());
         }
-        let number = core.numbers.take();
+        let number = core.next_number();
         core.step(Input::Query(number, query.clone()));
         self.sent.insert(number, (query, responder));
     }
@@ -61,7 +61,7 @@ impl LeaderQueries {
 
     /// Returns when [`repeat`](Self::repeat) is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.repeat_at.filter(|_| !self.sent.is_empty())
+        if self.sent.is_empty() { None } else { self.repeat_at }
     }
 
     pub(crate) fn handle_answer(&mut self, number: u64, answer: Option<Bytes>) {

@@ -10,7 +10,8 @@ use std::mem;
 
 use littleraft_core::{Input, Instant, Raft, Rejection};
 
-use super::proposals::{PendingProposals, Submission};
+use super::proposals::PendingProposals;
+use super::submission::Submission;
 use crate::error::{ProposeError, Unavailable};
 use crate::raft_loop::shared_core::Core;
 
@@ -66,7 +67,7 @@ impl<R: Send + 'static> VersionGate<R> {
             proposals.add(command);
         }
         if !self.waiting.is_empty() && core.raft.leader().is_some() {
-            let number = core.numbers.take();
+            let number = core.next_number();
             core.step(Input::Read(number));
             self.check = Check::Sent(number);
             self.checked.extend(self.waiting.drain(..));

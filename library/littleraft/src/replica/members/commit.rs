@@ -14,7 +14,7 @@ use littleraft_core::{
 };
 
 use crate::error::{ChangeErrorKind, Failure, MembersError, Unavailable, UnknownCause};
-use crate::raft_loop::requests::RETRY;
+use crate::raft_loop::requests::pacer::RETRY;
 use crate::raft_loop::shared_core::{Core, SharedCore};
 use crate::replica::members::change::MemberChange;
 use crate::runtime::host::or;
@@ -148,7 +148,7 @@ async fn explain_delay(
 /// previous one, because the leader never sends it to a replica that it has removed.
 fn check_own_removal(core: &Core, change: &MemberChange) -> Option<Membership> {
     let id = core.raft.config().id.replica;
-    (core.is_removed && change.changes == [Change::Remove(id)]).then(|| {
+    (core.is_removed() && change.changes == [Change::Remove(id)]).then(|| {
         let mut membership = core.raft.membership().leave_joint();
         membership.members.retain(|member| member.id != id);
         membership

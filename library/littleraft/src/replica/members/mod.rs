@@ -9,7 +9,7 @@ use littleraft_core::{ReplicaId, Timing};
 
 use super::Replica;
 use crate::error::{MembersError, StartError, TransferError};
-use crate::raft_loop::requests::Request;
+use crate::raft_loop::requests::channels::Request;
 use crate::replica::members::change::{MemberChange, to_members};
 use crate::replica::members::commit::change_members;
 use crate::replica::members::transfer::{check_target, transfer_leadership};

@@ -237,7 +237,7 @@ impl<M: RawStateMachine> Applier<M> {
         started_at: Instant,
         hash: impl FnOnce() -> Option<u64> + Send + 'static,
     ) {
-        let (host, queue) = (self.workers.host.clone(), self.own_queue.clone());
+        let (host, queue) = (self.workers.host.clone(), self.queue.sender());
         let work = async move {
             let digest = contain_panic("encode", hash).ok().flatten();
             let duration = host.monotonic() - started_at;

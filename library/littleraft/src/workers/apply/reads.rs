@@ -12,9 +12,8 @@ use crate::state_machine::raw::{Kind, RawStateMachine};
 use crate::storage::Storage;
 use crate::workers::Report;
 
-/// The reads that were received together may run for this fraction of the timeout. The remaining
-/// ones are rejected if newer work is waiting, so that no request waits for more than two rounds.
-pub(super) const READ_SHARE: u32 = 8;
+/// The fraction of the timeout for which the reads of one round may run.
+const READ_SHARE: u32 = 8;
 
 /// A read of the state machine.
 pub(crate) struct StateRead<M> {
@@ -33,6 +32,35 @@ impl<M> StateRead<M> {
     /// Returns whether the read still needs a result.
     pub(crate) fn is_open(&self) -> bool {
         self.ticket.as_ref().is_none_or(|ticket| !ticket.is_over())
+    }
+}
+
+/// The time that the reads of this round may still take. Further reads are rejected if newer work
+/// is waiting, so that no request waits for more than two rounds.
+pub(super) struct ReadBudget {
+    left: Duration,
+    max: Duration,
+}
+
+impl ReadBudget {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { left: Duration::ZERO, max: timeout / READ_SHARE }
+    }
+
+    pub(super) fn refill(&mut self) {
+        self.left = self.max;
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.left.is_zero()
+    }
+
+    fn add(&mut self, time: Duration) {
+        self.left = self.max.min(self.left + time);
+    }
+
+    fn spend(&mut self, time: Duration) {
+        self.left = self.left.saturating_sub(time);
     }
 }
 
@@ -61,15 +89,10 @@ impl<M: RawStateMachine> Applier<M> {
     /// exhausted their budget. The duration of the last `slice` is added to that budget, because
     /// under sustained load the work never runs out, and the budget is never reset.
     pub(super) fn prefer_ready_reads(&mut self, slice: Duration) {
-        if self.read_budget.is_zero() {
-            return;
+        if !self.read_budget.is_exhausted() {
+            self.read_budget.add(slice);
+            self.queue.prefer_reads(self.applied());
         }
-        self.read_budget = (self.read_budget + slice).min(self.timeout / READ_SHARE);
-        self.work.extend(self.queue.take_all());
-        let applied = self.applied();
-        let is_ready =
-            |work: &ApplyWork<M>| matches!(work, ApplyWork::Read(read) if read.index <= applied);
-        self.work.make_contiguous().sort_by_key(|work| !is_ready(work));
     }
 
     pub(super) fn read(&mut self, read: StateRead<M>) {
@@ -77,8 +100,8 @@ impl<M: RawStateMachine> Applier<M> {
             return self.postpone(read);
         }
         if let Some(ticket) = &read.ticket
-            && self.read_budget.is_zero()
-            && !self.queue.is_empty()
+            && self.read_budget.is_exhausted()
+            && self.queue.has_new()
         {
             return ticket.reject(Unavailable::Busy);
         }
@@ -86,8 +109,7 @@ impl<M: RawStateMachine> Applier<M> {
         let watch = (read.run)(&self.state.machine, self.state.visible_index());
         let watch = watch.filter(|watch| !self.is_readable() || watch.check(&self.state.machine));
         add_watch(&mut self.watches, watch);
-        let elapsed = self.workers.host.coarse_uptime() - started_at;
-        self.read_budget = self.read_budget.saturating_sub(elapsed);
+        self.read_budget.spend(self.workers.host.coarse_uptime() - started_at);
     }
 
     fn is_readable(&self) -> bool {
@@ -113,8 +135,9 @@ impl<M: RawStateMachine> Applier<M> {
     pub(super) fn check_watches(&mut self) {
         if self.is_readable() {
             self.watches.retain(|watch| watch.check(&self.state.machine));
-            let reads = self.early_reads.drain(..).filter(StateRead::is_open);
-            self.work.extend(reads.map(ApplyWork::Read));
+            for read in self.early_reads.drain(..).filter(StateRead::is_open) {
+                self.queue.push(ApplyWork::Read(read));
+            }
         }
     }
 }

@@ -34,12 +34,12 @@ const UNUSED_ROUND_TRIPS: u32 = 50;
 /// The time limits of a command.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct TimeLimits {
-    pub(super) deadline: Instant,
+    pub(crate) deadline: Instant,
     max_backlog: Duration,
 }
 
 impl TimeLimits {
-    pub(super) fn new(now: Instant, timeout: Duration) -> Self {
+    pub(crate) fn new(now: Instant, timeout: Duration) -> Self {
         Self { deadline: now + timeout, max_backlog: TARGET.min(timeout / TIMEOUT_SHARE) }
     }
 }
@@ -93,12 +93,14 @@ impl Backlog {
         times(self.cost, own + all.min(own * raft.membership().members.len())) / 3 * 2
     }
 
-    pub(super) fn record_commit(&mut self, index: u64) {
-        self.committed.push_back(index);
-    }
-
-    /// The estimate rises gradually, because one outage does not predict the next round trip.
-    pub(super) fn record_round_trip(&mut self, round_trip: Duration) {
+    /// Records the commit of the commands at `indexes`, the oldest of which took `round_trip`.
+    pub(super) fn record_commit(
+        &mut self,
+        round_trip: Duration,
+        indexes: impl Iterator<Item = u64>,
+    ) {
+        self.committed.extend(indexes);
+        // The estimate rises gradually, because one outage does not predict the next round trip.
         self.round_trip = round_trip.min(2 * self.round_trip + ROUND_TRIP_STEP);
     }
 

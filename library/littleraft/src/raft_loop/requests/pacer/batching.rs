@@ -22,7 +22,7 @@ const CALLERS_MAX: usize = 256;
 /// The maximum number of batches between two attempts to wait for the callers.
 const SKIPS_MAX: u32 = 63;
 /// The size above which a command gains more from pipelining than from batching.
-pub(super) const COMMAND_BYTES_MAX: usize = 4 << 10;
+pub(crate) const COMMAND_BYTES_MAX: usize = 4 << 10;
 
 /// Decides when the next batch starts: at a number of commands, or at a deadline.
 #[derive(Default)]
