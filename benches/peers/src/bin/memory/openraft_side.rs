@@ -9,45 +9,27 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::{Stream, TryStreamExt};
-use openraft::alias::{
-    DefaultEntryOf, EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
-};
 use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, RaftStateMachine};
+use openraft::type_config::alias::{
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
+};
 use openraft::{
     Config, EntryPayload, OptionalSend, Raft, RaftLogReader, RaftNetworkFactory, RaftNetworkV2,
-    RaftSnapshotBuilder, RaftTypeConfig, impls,
+    RaftSnapshotBuilder,
 };
 
 use crate::Client;
 
-/// The type configuration from openraft's benchmark.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Types;
-
-impl RaftTypeConfig for Types {
-    type D = Nothing;
-    type R = Nothing;
-    type NodeId = u64;
-    type Node = ();
-    type Term = u64;
-    type LeaderId = impls::leader_id_adv::LeaderId<u64, u64>;
-    type Vote = impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Nothing, u64, ()>;
-    type Entry = DefaultEntryOf<Self>;
-    type AsyncRuntime = openraft::TokioRuntime;
-    type Responder<T: OptionalSend + 'static> = impls::OneshotResponder<Self, T>;
-    type Batch<T: OptionalSend + 'static> = impls::InlineBatch<T>;
-    type ErrorSource = openraft::AnyError;
-}
+openraft::declare_raft_types!(pub Types: D = Nothing, R = Nothing, Node = ());
 
 /// An empty command or response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Nothing;
 
 impl fmt::Display for Nothing {
@@ -146,7 +128,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let response = self.to.append_entries(request).await;
         response.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }

@@ -1,0 +1,73 @@
+//! One replica of a counter on openraft and raft-log. It takes no snapshots.
+//!
+//! With `SINGLE_THREAD` set, it runs on tokio's single-threaded runtime.
+
+mod counter;
+mod log;
+mod network;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::{env, fmt};
+
+use clap::Parser;
+use littleraft_peers::{Arguments, Client, Outcome, serve};
+use openraft::{Config, Raft, SnapshotPolicy};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Builder;
+
+use self::counter::Counter;
+use self::log::Log;
+use self::network::Network;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Command(#[serde(with = "serde_bytes")] Vec<u8>);
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("command")
+    }
+}
+
+openraft::declare_raft_types!(pub Types: D = Command, R = u64, Node = ());
+
+#[derive(Clone)]
+struct Node(Raft<Types, Counter>);
+
+fn main() -> Outcome {
+    let mut runtime = match env::var_os("SINGLE_THREAD") {
+        Some(_) => Builder::new_current_thread(),
+        None => Builder::new_multi_thread(),
+    };
+    runtime.enable_all().build()?.block_on(run(Arguments::parse()))
+}
+
+async fn run(Arguments { id, dir, addresses }: Arguments) -> Outcome {
+    let config = Config {
+        election_timeout_min: 1000,
+        election_timeout_max: 2000,
+        heartbeat_interval: 200,
+        max_payload_entries: 1024,
+        snapshot_policy: SnapshotPolicy::Never,
+        ..Config::default()
+    };
+    let config = Arc::new(config.validate()?);
+    let address = addresses[id as usize - 1].clone();
+    let raft = Raft::new(id, config, Network(addresses), Log::open(&dir)?, Counter::default());
+    let node = Node(raft.await?);
+    network::listen(&address, node.clone()).await?;
+    if id == 1 {
+        node.0.initialize(BTreeSet::from([1, 2, 3])).await?;
+    }
+    serve(node).await
+}
+
+impl Client for Node {
+    fn is_leader(&self) -> bool {
+        self.0.is_leader()
+    }
+
+    async fn write(&self, command: Vec<u8>) -> bool {
+        self.0.client_write(Command(command)).await.is_ok()
+    }
+}
