@@ -75,17 +75,17 @@ impl<M: RawStateMachine> Requests<M> {
         };
         // In this order, no request overtakes a command that was proposed before it.
         let others = channels.others.take_all();
-        let mut commands = channels.commands.take_all();
+        let earlier = self.commands.len();
+        channels.commands.append_to(&mut self.commands);
         let now = host.monotonic();
         let default_timeout = self.default_timeout.saturating_add(self.extension);
-        for command in &mut commands {
+        for command in &mut self.commands[earlier..] {
             command.limits = TimeLimits::new(now, command.timeout.unwrap_or(default_timeout));
             self.deadlines.add(command.limits.deadline, command.ticket.clone());
         }
         for (ticket, timeout) in others.iter().filter_map(|(expiry, _)| expiry.clone()) {
             self.deadlines.add(now + timeout.unwrap_or(default_timeout), ticket);
         }
-        self.commands.extend(commands);
         self.others.extend(others);
     }
 
