@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use crate::error::ProposeError;
 use crate::runtime::pending::Responder;
-use crate::runtime::wakeups::Wakeups;
 use crate::state_machine::replicated::{Outcome, ProposalResult};
 use crate::state_machine::session::Session;
 
@@ -31,17 +30,17 @@ impl<R> Waiter<R> {
     ///
     /// Panics if the outcome is of a different kind, which means that the waiter was matched to the
     /// wrong entry.
-    pub(crate) fn complete(self, index: u64, result: ProposalResult<R>, wakeups: &mut Wakeups) {
+    pub(crate) fn complete(self, index: u64, result: ProposalResult<R>) {
         match (self, result) {
             (waiter, Err(error)) => waiter.fail(error),
             (Self::Response(responder), Ok(Outcome::Response(response))) => {
-                responder.send_in_batch(Ok(response), wakeups);
+                responder.send(Ok(response))
             }
             (Self::Applied(responder), Ok(Outcome::Response(response))) => {
-                responder.send_in_batch(Ok(Applied { response, index }), wakeups);
+                responder.send(Ok(Applied { response, index }));
             }
             (Self::Session(responder), Ok(Outcome::Session(id))) => {
-                responder.send_in_batch(Ok(Session::registered(id)), wakeups);
+                responder.send(Ok(Session::registered(id)))
             }
             (Self::Expired, _) => {}
             (_, Ok(_)) => panic!("waiter and outcome kinds do not match"),
