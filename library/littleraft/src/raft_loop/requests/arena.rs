@@ -1,25 +1,24 @@
 //! Lets small commands share an allocation, like those that a follower receives in one message.
 //!
-//! The log caches a command for a long time, and another thread then frees it. That is slow for the
-//! allocator, and would stall the Raft loop when a compaction frees 100,000 commands at once.
+//! The log caches a command for a long time. Freeing 100,000 of them one by one would stall the Raft
+//! loop at each compaction. Only sent commands belong here, because the cache does not count gaps.
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::Mutex;
 
 use crate::state_machine::encoding::SMALL_BYTES;
 
-const BUFFER_BYTES: usize = 8 * SMALL_BYTES;
+const BUFFER_BYTES: usize = 4 * SMALL_BYTES;
 
 #[derive(Default)]
-pub(super) struct Arena(Mutex<BytesMut>);
+pub(super) struct Arena(BytesMut);
 
 impl Arena {
     /// Returns a copy of a small payload, or a large one unchanged.
-    pub(super) fn store(&self, payload: Bytes) -> Bytes {
+    pub(super) fn store(&mut self, payload: Bytes) -> Bytes {
         if payload.len() > SMALL_BYTES {
             return payload;
         }
-        let mut buffer = self.0.lock();
+        let buffer = &mut self.0;
         if buffer.capacity() < payload.len() {
             *buffer = BytesMut::with_capacity(BUFFER_BYTES);
         }
@@ -35,7 +34,7 @@ mod tests {
 
     #[test]
     fn small_commands_share_a_buffer_until_they_are_decoded() {
-        let arena = Arena::default();
+        let mut arena = Arena::default();
         let [first, second] = ["a", "b"].map(|command| arena.store(command.into()));
         assert_eq!(first.as_ptr_range().end, second.as_ptr());
         let decoded = Encoding::BYTES.decode(&second).unwrap();

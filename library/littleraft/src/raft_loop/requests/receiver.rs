@@ -75,16 +75,20 @@ impl<M: RawStateMachine> Requests<M> {
         };
         // In this order, no request overtakes a command that was proposed before it.
         let others = channels.others.take_all();
-        let earlier = self.commands.len();
-        channels.commands.append_to(&mut self.commands);
+        let mut commands = channels.commands.take_all();
         let now = host.monotonic();
         let default_timeout = self.default_timeout.saturating_add(self.extension);
-        for command in &mut self.commands[earlier..] {
+        for command in &mut commands {
             command.limits = TimeLimits::new(now, command.timeout.unwrap_or(default_timeout));
             self.deadlines.add(command.limits.deadline, command.ticket.clone());
         }
         for (ticket, timeout) in others.iter().filter_map(|(expiry, _)| expiry.clone()) {
             self.deadlines.add(now + timeout.unwrap_or(default_timeout), ticket);
+        }
+        if self.commands.is_empty() {
+            self.commands = commands;
+        } else {
+            self.commands.extend(commands);
         }
         self.others.extend(others);
     }

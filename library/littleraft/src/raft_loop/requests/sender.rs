@@ -7,7 +7,6 @@ use bytes::Bytes;
 use littleraft_core::EntryKind;
 use parking_lot::Mutex;
 
-use super::arena::Arena;
 use super::channels::{Request, Senders};
 use super::pacer::{COMMAND_BYTES_MAX, TimeLimits};
 use super::submission::Submission;
@@ -31,7 +30,6 @@ const COMMAND_OVERHEAD_BYTES: usize = 256;
 pub(crate) struct RequestSender<M: RawStateMachine> {
     /// A repair replaces the channels.
     channels: Mutex<Arc<Senders<M>>>,
-    arena: Arena,
     pub(crate) command_limit: Arc<Limit>,
     read_limit: Arc<Limit>,
     /// An operator must be able to act even if reads have piled up.
@@ -49,7 +47,6 @@ impl<M: RawStateMachine> RequestSender<M> {
     ) -> Self {
         Self {
             channels: Mutex::new(channels),
-            arena: Arena::default(),
             command_limit: Limit::new(
                 config.uncommitted_bytes,
                 COMMAND_OVERHEAD_BYTES,
@@ -72,7 +69,6 @@ impl<M: RawStateMachine> RequestSender<M> {
         timeout: Option<Duration>,
         waiter: fn(Responder<T, ProposeError>) -> Waiter<M::Response>,
     ) -> Pending<T, ProposeError> {
-        let payload = self.arena.store(payload);
         let bytes = payload.len();
         admit(&self.command_limit, bytes, |responder| {
             self.channels().commands.send(Submission {

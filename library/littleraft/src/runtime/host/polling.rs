@@ -18,6 +18,19 @@ const YIELD_MAX: Duration = Duration::from_millis(1);
 const PAUSE_FACTOR: u32 = 100;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// Returns whether the process has several cores, and no CPU quota that polling would use up.
+#[cfg(target_os = "linux")]
+pub(super) fn has_spare_cores() -> bool {
+    let cores = rustix::thread::sched_getaffinity(None).map_or(0, |cores| cores.count() as usize);
+    cores > 1 && std::thread::available_parallelism().is_ok_and(|quota| quota.get() >= cores)
+}
+
+/// On other systems, a yield can lower the thread's priority, or give away a long time slice.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn has_spare_cores() -> bool {
+    false
+}
+
 #[derive(Default)]
 pub(super) struct PollPolicy {
     /// One bit for each recent wait, which is set if it was short.
