@@ -1,7 +1,8 @@
 //! Lets small commands share an allocation, like those that a follower receives in one message.
 //!
-//! The log caches a command for a long time. Freeing 100,000 of them one by one would stall the Raft
-//! loop at each compaction. Only sent commands belong here, because the cache does not count gaps.
+//! It is slow to free commands one by one on another thread, so the caller's thread copies each of
+//! them. The Raft thread copies each one that it sends once more, because the log's cache would
+//! otherwise keep its rejected neighbors in memory.
 
 use bytes::{Bytes, BytesMut};
 

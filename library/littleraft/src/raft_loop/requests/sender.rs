@@ -7,6 +7,7 @@ use bytes::Bytes;
 use littleraft_core::EntryKind;
 use parking_lot::Mutex;
 
+use super::arena::Arena;
 use super::channels::{Request, Senders};
 use super::pacer::{COMMAND_BYTES_MAX, TimeLimits};
 use super::submission::Submission;
@@ -30,6 +31,7 @@ const COMMAND_OVERHEAD_BYTES: usize = 256;
 pub(crate) struct RequestSender<M: RawStateMachine> {
     /// A repair replaces the channels.
     channels: Mutex<Arc<Senders<M>>>,
+    arena: Mutex<Arena>,
     pub(crate) command_limit: Arc<Limit>,
     read_limit: Arc<Limit>,
     /// An operator must be able to act even if reads have piled up.
@@ -47,6 +49,7 @@ impl<M: RawStateMachine> RequestSender<M> {
     ) -> Self {
         Self {
             channels: Mutex::new(channels),
+            arena: Mutex::default(),
             command_limit: Limit::new(
                 config.uncommitted_bytes,
                 COMMAND_OVERHEAD_BYTES,
@@ -71,6 +74,7 @@ impl<M: RawStateMachine> RequestSender<M> {
     ) -> Pending<T, ProposeError> {
         let bytes = payload.len();
         admit(&self.command_limit, bytes, |responder| {
+            let payload = self.arena.lock().store(payload);
             self.channels().commands.send(Submission {
                 kind,
                 checksum: crc32c::crc32c(&payload),
