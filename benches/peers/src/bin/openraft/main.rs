@@ -1,20 +1,19 @@
 //! One replica of a counter on openraft and raft-log. It takes no snapshots.
 //!
-//! With `SINGLE_THREAD` set, it runs on tokio's single-threaded runtime.
+//! It runs on one thread, because tokio's multi-threaded runtime is up to 16 times slower here.
 
 mod counter;
 mod log;
 mod network;
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
-use std::{env, fmt};
 
 use clap::Parser;
 use littleraft_peers::{Arguments, Client, Outcome, serve};
 use openraft::{Config, Raft, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Builder;
 
 use self::counter::Counter;
 use self::log::Log;
@@ -34,15 +33,9 @@ openraft::declare_raft_types!(pub Types: D = Command, R = u64, Node = ());
 #[derive(Clone)]
 struct Node(Raft<Types, Counter>);
 
-fn main() -> Outcome {
-    let mut runtime = match env::var_os("SINGLE_THREAD") {
-        Some(_) => Builder::new_current_thread(),
-        None => Builder::new_multi_thread(),
-    };
-    runtime.enable_all().build()?.block_on(run(Arguments::parse()))
-}
-
-async fn run(Arguments { id, dir, addresses }: Arguments) -> Outcome {
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Outcome {
+    let Arguments { id, dir, addresses } = Arguments::parse();
     let config = Config {
         election_timeout_min: 1000,
         election_timeout_max: 2000,
