@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The same container as in test.yml.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     # This includes installing the tools and compiling the third-party crates.
     timeout-minutes: 90
@@ -39,6 +39,10 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-python@v5
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

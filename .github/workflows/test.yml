@@ -16,7 +16,7 @@ jobs:
     # The suites install Debian's packages, mount file systems and trace processes.
     container:
       # The version is pinned, because a new one can add lints. Keep it the same in long.yml.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     timeout-minutes: 90
     steps:
@@ -28,6 +28,10 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-python@v5
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
       - run: .ci/run

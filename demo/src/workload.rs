@@ -42,7 +42,7 @@ impl Workload {
             let cluster = Arc::clone(cluster);
             let ledger = Arc::clone(&ledger);
             async move {
-                for number in 0_u64.. {
+                for number in 0..u64::MAX {
                     let key = if is_recorded {
                         format!("tour-{client}-{number}")
                     } else {

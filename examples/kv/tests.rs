@@ -12,6 +12,7 @@ use littleraft::transport::{Inbox, Message};
 use littleraft::{Cluster, Context, Replica, StateMachine};
 use littleraft_test_support::{free_address, until_some};
 use littleraft_testing::{App, Test};
+use redb::BackendError;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
@@ -81,25 +82,25 @@ impl Cluster for Service {
 struct Backend(Arc<dyn DiskFile>);
 
 impl redb::StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.0.length()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.length()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let is_complete = self.0.read_at(out, offset)? == out.len();
-        is_complete.then_some(()).ok_or(io::ErrorKind::UnexpectedEof.into())
+        is_complete.then_some(()).ok_or(BackendError::Io(io::ErrorKind::UnexpectedEof.into()))
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.reserve(len) // The file never shrinks.
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.reserve(len)?) // The file never shrinks.
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_at(data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_at(data, offset)?)
     }
 }
 

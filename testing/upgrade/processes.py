@@ -10,7 +10,6 @@ import tempfile
 import threading
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "server/system"))
 from cluster import free_port, until
@@ -54,11 +53,8 @@ class Member:
         self.start(program)
 
 
-M = TypeVar("M", bound=Member)
-
-
 @contextlib.contextmanager
-def cluster(kind: type[M], programs: Sequence[Path]) -> Iterator[list[M]]:
+def cluster[M: Member](kind: type[M], programs: Sequence[Path]) -> Iterator[list[M]]:
     """Starts a member of the class `kind` for each program, and finally kills them."""
     ports = [str(free_port()) for _ in programs]
     with tempfile.TemporaryDirectory() as directory:

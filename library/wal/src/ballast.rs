@@ -46,8 +46,8 @@ impl Shared {
         }
         // Zeros would take no space on a file system with compression.
         let mut noise = vec![0; bytes as usize];
-        for (word, number) in noise.chunks_exact_mut(8).zip(1u64..) {
-            word.copy_from_slice(&number.wrapping_mul(NOISE).to_le_bytes());
+        for (word, number) in noise.as_chunks_mut().0.iter_mut().zip(1u64..) {
+            *word = number.wrapping_mul(NOISE).to_le_bytes();
         }
         let file = self.dir().create_file(NAME)?;
         file.write_at(&noise, 0)?;

@@ -12,6 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use digest_io::IoWrapper;
 use littleraft::raw::{RawStateMachine, Snapshot};
 use littleraft_cli::progress;
 use sha2::{Digest, Sha256};
@@ -212,11 +213,11 @@ fn reader(mut file: File, message: &'static str) -> io::Result<impl Read> {
 fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     let read = progress::bytes("checking", bytes).wrap_read(file);
     let mut content = BufReader::with_capacity(BUFFER_BYTES, read).take(bytes - HASH_BYTES);
-    let mut hash = Sha256::new();
+    let mut hash = IoWrapper(Sha256::new());
     io::copy(&mut content, &mut hash)?;
     let mut expected = Vec::new();
     content.into_inner().read_to_end(&mut expected)?;
-    if hash.finalize()[..] == expected[..] {
+    if hash.0.finalize()[..] == expected[..] {
         Ok(())
     } else {
         Err(corrupt("SHA-256 checksum mismatch"))

@@ -46,7 +46,7 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
     let clients = clients[..COUNT].to_vec();
     let acknowledged = Arc::clone(&newest);
     let writing = tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..usize::MAX {
             let put = |key: String| RequestOp {
                 request: Some(Request::RequestPut(PutRequest {
                     key: key.into(),

@@ -90,7 +90,7 @@ fn backup_contains_no_token_signing_key() {
     // The backup contains the public key, which must not be accepted as an HMAC secret.
     let pem = fs::read_to_string(key_file(&server)).expect("token key should exist");
     let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
-    let public = EncodingKey::from_secret(key.public_key_raw());
+    let public = EncodingKey::from_secret(key.public_key_raw()).expect("key should not be empty");
     let confused = forge_token(&genuine, Algorithm::HS256, &public);
     assert!(!is_accepted(&confused, &server));
 }
@@ -99,7 +99,7 @@ fn backup_contains_no_token_signing_key() {
 fn keys_of(bytes: &[u8]) -> [(Algorithm, EncodingKey); 2] {
     const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
     let private = EncodingKey::from_ed_der(&[PKCS8, bytes].concat());
-    let shared = EncodingKey::from_secret(bytes);
+    let shared = EncodingKey::from_secret(bytes).expect("key should not be empty");
     [(Algorithm::EdDSA, private), (Algorithm::HS256, shared)]
 }
 

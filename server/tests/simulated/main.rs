@@ -37,6 +37,7 @@ use littleraft_server::store::{
 use littleraft_sim::{LeaderTasks, Passed, SimDisk, Simulation, WorkloadRng};
 use littleraft_wal::{Disk, DiskFile};
 use prost::Message;
+use redb::BackendError;
 
 use crate::known_states::KnownStates;
 use crate::model::{Model, Outcome};
@@ -75,24 +76,24 @@ impl fmt::Debug for File {
 }
 
 impl redb::StorageBackend for File {
-    fn len(&self) -> Result<u64, io::Error> {
-        self.file.length()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file.length()?)
     }
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if self.file.read_at(out, offset)? == out.len() {
             Ok(())
         } else {
-            Err(io::ErrorKind::UnexpectedEof.into())
+            Err(BackendError::Io(io::ErrorKind::UnexpectedEof.into()))
         }
     }
-    fn set_len(&self, bytes: u64) -> Result<(), io::Error> {
-        self.disk.set_length(Path::new(self.path), bytes)
+    fn set_len(&self, bytes: u64) -> Result<(), BackendError> {
+        Ok(self.disk.set_length(Path::new(self.path), bytes)?)
     }
-    fn sync_data(&self) -> Result<(), io::Error> {
-        self.file.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.file.sync_data()?)
     }
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
-        self.file.write_at(data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.file.write_at(data, offset)?)
     }
 }
 

@@ -61,13 +61,13 @@ pub(crate) fn lock_dir(dir: &std::path::Path) -> std::io::Result<Option<std::fs:
         return Ok(None);
     }
     let file = std::fs::File::open(dir)?;
-    match fs4::FileExt::try_lock(&file) {
+    match file.try_lock() {
         Ok(()) => Ok(Some(file)),
-        Err(fs4::TryLockError::WouldBlock) => {
+        Err(std::fs::TryLockError::WouldBlock) => {
             Err(std::io::Error::other("another process is using it"))
         }
         // A restore must also work on a file system such as NFS, which grants exclusive locks only
         // on files that are open for writing, and therefore never on a directory.
-        Err(fs4::TryLockError::Error(_)) => Ok(None),
+        Err(std::fs::TryLockError::Error(_)) => Ok(None),
     }
 }

@@ -55,13 +55,9 @@ pub fn hash(seed: u64, bytes: &[u8]) -> u64 {
         let mixed = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         mixed.rotate_left(32)
     };
-    let word = |bytes: &[u8]| {
-        let mut word = [0; 8];
-        word[..bytes.len()].copy_from_slice(bytes);
-        u64::from_le_bytes(word)
-    };
-    let words = bytes.chunks_exact(8);
-    let rest = word(words.remainder());
-    let hash = words.map(word).fold(seed ^ bytes.len() as u64, fold);
-    mix(fold(hash, rest))
+    let (words, rest) = bytes.as_chunks();
+    let mut last = [0; 8];
+    last[..rest.len()].copy_from_slice(rest);
+    let words = words.iter().copied().chain([last]).map(u64::from_le_bytes);
+    mix(words.fold(seed ^ bytes.len() as u64, fold))
 }

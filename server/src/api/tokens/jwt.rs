@@ -130,10 +130,7 @@ type Reader<T> = fn(&[u8]) -> Parsed<T>;
 fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
     use Algorithm::{ES256, ES384, EdDSA};
     match method {
-        _ if is_hmac(method) => (
-            |secret| Ok(EncodingKey::from_secret(secret)),
-            |secret| Ok(DecodingKey::from_secret(secret)),
-        ),
+        _ if is_hmac(method) => (EncodingKey::from_secret, DecodingKey::from_secret),
         ES256 | ES384 => (EncodingKey::from_ec_pem, DecodingKey::from_ec_pem),
         EdDSA => (EncodingKey::from_ed_pem, DecodingKey::from_ed_pem),
         _ => (EncodingKey::from_rsa_pem, DecodingKey::from_rsa_pem),
@@ -247,6 +244,12 @@ mod tests {
         }
     }
 
+    #[test]
+    fn empty_secret_is_rejected() {
+        let jwt = Jwt::new(args(Algorithm::HS256, Some(&file("")), None));
+        assert!(matches!(jwt, Err(JwtError::Key { .. })));
+    }
+
     /// Checks the validity period of etcd-style tokens from an external issuer.
     #[test]
     fn token_is_valid_until_it_expires() {
@@ -264,7 +267,7 @@ mod tests {
             (serde_json::json!({"username": "eve", "revision": 8, "exp": now + 60}), false),
         ] {
             for (method, is_valid) in [(Algorithm::HS256, is_valid), (Algorithm::HS512, false)] {
-                let key = EncodingKey::from_secret(b"secret");
+                let key = EncodingKey::from_secret(b"secret").expect("secret should be valid");
                 let token =
                     encode(&Header::new(method), &claims, &key).expect("signing should succeed");
                 let caller = jwt.caller(&auth(), &token);

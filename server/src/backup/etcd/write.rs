@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::mem;
 
+use digest_io::IoWrapper;
 use sha2::{Digest, Sha256};
 
 use super::page::{
@@ -65,10 +66,10 @@ fn meta(compacted: i64) -> Bucket {
 
 /// Appends the file's SHA-256 checksum to it.
 fn seal(file: &mut File) -> io::Result<()> {
-    let mut hash = Sha256::new();
+    let mut hash = IoWrapper(Sha256::new());
     file.rewind()?;
     io::copy(file, &mut hash)?;
-    file.write_all(&hash.finalize())
+    file.write_all(&hash.0.finalize())
 }
 
 /// A bbolt file that is being written.

@@ -89,7 +89,7 @@ fn open_or_create(builder: &redb::Builder, path: &Path) -> Result<Database, Data
         return builder.create(path);
     }
     file.set_len(0)?;
-    let database = builder.create_with_backend(FileBackend::new(file)?)?;
+    let database = builder.create_with_backend(FileBackend::new(file))?;
     data_dir::rename(&temporary, path)?;
     Ok(database)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
+use redb::BackendError;
 
 use super::*;
 use crate::store::record::{Record, Revision};
@@ -49,31 +50,31 @@ impl File {
 }
 
 impl redb::StorageBackend for File {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.bytes().len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.read_bytes.fetch_add(out.len(), Ordering::Relaxed);
         let bytes = self.bytes();
         let stored = bytes.get(offset as usize..).unwrap_or_default();
         let stored = stored.get(..out.len());
-        out.copy_from_slice(stored.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(stored.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, bytes: u64) -> io::Result<()> {
+    fn set_len(&self, bytes: u64) -> Result<(), BackendError> {
         self.bytes().resize(bytes as usize, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.flushes.fetch_add(1, Ordering::Relaxed);
         drop(self.flush.lock());
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let at = offset as usize;
         self.bytes()[at..at + data.len()].copy_from_slice(data);
         Ok(())

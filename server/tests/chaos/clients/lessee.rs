@@ -24,7 +24,7 @@ pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> 
     let stop = failover_client.stop_token();
     let mut all = Vec::new();
     let leasing = async {
-        for attempt in 0.. {
+        for attempt in 0..u64::MAX {
             // Use a new key for each attempt, because a put that timed out may still take effect
             // and attach its key to an earlier lease.
             let key = format!("lease/{number}/{attempt}");

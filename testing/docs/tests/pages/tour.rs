@@ -26,9 +26,9 @@ fn tour_listings_match_their_sources() {
         let chapter = read(&path);
         let parts: Vec<&str> = chapter.split("```").collect();
         let mut source = None;
-        for pair in parts.chunks_exact(2) {
-            source = last_source(pair[0]).or(source);
-            let (language, listing) = pair[1].split_once('\n').expect("fence should end its line");
+        for [prose, block] in parts.as_chunks().0 {
+            source = last_source(prose).or(source);
+            let (language, listing) = block.split_once('\n').expect("fence should end its line");
             // A diagram is a `text` block that has no line in common with any scenario.
             let is_transcript = listing.lines().any(|line| scenario_lines.contains(line));
             if language == "sh" || (language == "text" && !is_transcript) {
