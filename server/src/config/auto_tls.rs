@@ -59,7 +59,8 @@ pub(super) fn generate() -> Result<Generated, rcgen::Error> {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = CertifiedIssuer::self_signed(ca, ca_key)?;
-    let key = KeyPair::generate()?;
+    // Handshakes are slower with the default, P-384.
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &ca)?;
     Ok(Generated {
         certificate: certificate.into(),

@@ -41,7 +41,7 @@ impl Authority {
         let name = dir.display().to_string();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("key generation should succeed");
+        let key = generate_key();
         let issuer = CertifiedIssuer::self_signed(params, key).expect("signing should succeed");
         fs::create_dir_all(dir).expect("write should succeed");
         fs::write(dir.join("ca.pem"), issuer.pem()).expect("write should succeed");
@@ -110,7 +110,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = date_time_ymd(2090, 1, 1);
         change(&mut params);
-        let key = KeyPair::generate().expect("key generation should succeed");
+        let key = generate_key();
         let serial_number = SerialNumber::from_slice(&key.public_key_raw()[..16]);
         params.serial_number = Some(serial_number.clone());
         let certificate = params.signed_by(&key, &self.issuer);
@@ -124,4 +124,9 @@ impl Authority {
         fs::write(&issued.key, key.serialize_pem()).expect("write should succeed");
         issued
     }
+}
+
+/// Uses the same curve as the guides.
+fn generate_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("key generation should succeed")
 }

@@ -209,8 +209,9 @@ mod tests {
 
     #[test]
     fn public_key_verifies_tokens_signed_with_private_key() {
-        let pair = KeyPair::generate().expect("key generation should succeed");
-        let other = KeyPair::generate().expect("key generation should succeed");
+        let generate = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
+        let pair = generate().expect("key generation should succeed");
+        let other = generate().expect("key generation should succeed");
         let private = file(&pair.serialize_pem());
         let public = file(&pair.public_key_pem());
         let other_public = file(&other.public_key_pem());
