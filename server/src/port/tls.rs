@@ -158,8 +158,8 @@ fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
 
 /// Generates a self-signed certificate.
 fn generate(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
-    let generated = rcgen::generate_simple_self_signed(names.clone());
-    let generated = generated.map_err(|reason| TlsError::Generate { names, reason })?;
+    let generated = self_sign(&names);
+    let (key, certificate) = generated.map_err(|reason| TlsError::Generate { names, reason })?;
     let write = |path: &Path, pem: String| {
         let written = data_dir::write(path, &pem);
         let path = path.into();
@@ -167,8 +167,15 @@ fn generate(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
     };
     // Write the key first, because the next start assumes that the key exists if the certificate
     // exists.
-    write(&files.key, generated.signing_key.serialize_pem())?;
-    write(&files.certificate, generated.cert.pem())
+    write(&files.key, key.serialize_pem())?;
+    write(&files.certificate, certificate.pem())
+}
+
+/// Uses P-256, because handshakes are slower with the default, P-384.
+fn self_sign(names: &[String]) -> Result<(rcgen::KeyPair, rcgen::Certificate), rcgen::Error> {
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new(names)?.self_signed(&key)?;
+    Ok((key, certificate))
 }
 
 /// Returns a hint for a failed handshake, or an empty string.
