@@ -176,7 +176,7 @@ impl<M: RawStateMachine> Replicas<M> {
 
     /// Returns whether the replica has no data, because it has not entered a cluster.
     pub(crate) fn is_empty(&self, group: u64) -> bool {
-        self.node.get(group).is_ok_and(|replica| replica.status().is_empty())
+        self.node.get(group).is_ok_and(|replica| replica.status().has_no_data())
     }
 
     /// Returns the departure of this host's replica, with the members that it knows.

@@ -128,7 +128,7 @@ async fn close<M: RawStateMachine>(replica: &Replica<M>, job: &Job) {
     };
     let stopped = match job {
         Job::Start(_) if status.stopped.is_none() => return,
-        Job::Start(_) => replica.closed(),
+        Job::Start(_) => replica.wait_until_stopped(),
         Job::Discard(departure) if is_own(departure) => match departure.end {
             None => replica.stop_as(StopReason::Removed),
             Some(End::Deleted) => replica.stop_as(StopReason::Deleted),

@@ -228,7 +228,7 @@ impl Status {
 
     /// Returns whether the replica waits for a cluster, and has no data at all.
     #[doc(hidden)]
-    pub fn is_empty(&self) -> bool {
+    pub fn has_no_data(&self) -> bool {
         self.is_empty
     }
 }
