@@ -5,7 +5,7 @@ mod view;
 mod write;
 
 use std::cell::Cell;
-use std::fs;
+use std::fs::{self, TryLockError};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +16,6 @@ use redb::{
     Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend,
     TableDefinition, WriteTransaction,
 };
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
 use super::checkpoint::{Checkpoint, FORMAT};
 use super::error::StoreError;
@@ -79,11 +77,11 @@ fn open_or_create(builder: &redb::Builder, path: &Path) -> Result<Database, Data
     }
     let temporary = path.with_extension("new");
     let file = data_dir::private_options().open(&temporary)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => {}
         // Another process is creating the store or has just renamed the file.
-        Err(Errno::WOULDBLOCK) => return Err(DatabaseError::DatabaseAlreadyOpen),
-        Err(error) => return Err(io::Error::from(error).into()),
+        Err(TryLockError::WouldBlock) => return Err(DatabaseError::DatabaseAlreadyOpen),
+        Err(TryLockError::Error(error)) => return Err(error.into()),
     }
     if path.try_exists()? {
         return builder.create(path);
