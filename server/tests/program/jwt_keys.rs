@@ -67,3 +67,22 @@ fn sec1_key_after_curve_parameters_signs_tokens() {
 fn pkcs8_key_signs_tokens() {
     check_key("genpkey -algorithm ed25519 -out private", "EdDSA", "ES256");
 }
+
+#[test]
+fn short_rsa_key_is_rejected() {
+    let dir = temp_dir();
+    if !openssl(&dir, "genrsa -out private 1024") {
+        return skipped("OpenSSL 3 is not installed");
+    }
+    assert!(openssl(&dir, "pkey -in private -pubout -out public"));
+    let dir = dir.path().display();
+    let output = ctl(&[
+        "serve",
+        &format!("--data-dir={dir}/data"),
+        &format!("--listen-client-urls={}", free_url()),
+        &format!("--listen-peer-urls={}", free_url()),
+        &format!("--auth-token=jwt,sign-method=RS256,pub-key={dir}/public"),
+    ]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("fewer than 2048 bits"), "{error}");
+}

@@ -133,8 +133,22 @@ fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
         _ if is_hmac(method) => (EncodingKey::from_secret, DecodingKey::from_secret),
         ES256 | ES384 => (EncodingKey::from_ec_pem, DecodingKey::from_ec_pem),
         EdDSA => (EncodingKey::from_ed_pem, DecodingKey::from_ed_pem),
-        _ => (EncodingKey::from_rsa_pem, DecodingKey::from_rsa_pem),
+        _ => (EncodingKey::from_rsa_pem, rsa_public_key),
     }
+}
+
+/// Rejects a short key, which `jsonwebtoken` accepts although RFC 7518 forbids it.
+fn rsa_public_key(pem: &[u8]) -> Parsed<DecodingKey> {
+    let key = DecodingKey::from_rsa_pem(pem)?;
+    let numbers = yasna::parse_der(key.try_get_as_bytes()?, |reader| {
+        reader.collect_sequence_of(|number| number.read_bigint_bytes())
+    });
+    let numbers = numbers.map_err(|_| ErrorKind::InvalidKeyFormat)?;
+    let (modulus, _) = numbers.first().ok_or(ErrorKind::InvalidKeyFormat)?;
+    if modulus.len() < 2048 / 8 {
+        return Err(ErrorKind::InvalidRsaKey("fewer than 2048 bits".into()).into());
+    }
+    Ok(key)
 }
 
 /// Returns whether the algorithm is symmetric, in which case anyone who can verify tokens can also
