@@ -16,6 +16,7 @@
 //! - `log_state.rs` holds the in-memory state of the log.
 //! - `crash_recovery/` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
+//! - `journal/` lets several logs share their fsyncs.
 //! - `snapshot/` stores snapshots, independently of the log.
 //! - `disk.rs` defines the file system, which `real_disk.rs` and `memory_disk/` implement.
 //! - `fs.rs` wraps that file system, so that each I/O error has a path.
@@ -34,6 +35,7 @@ mod disk;
 mod error;
 mod fs;
 mod identity;
+mod journal;
 mod log_state;
 mod maintenance;
 mod manifest;
@@ -56,6 +58,7 @@ pub use corrupt_prefix::drop_corrupt_prefix;
 pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{Corruption, Error};
+pub use journal::{Journal, MarkedLog, StoredJournal};
 pub use maintenance::Maintainer;
 pub use memory_disk::MemoryDisk;
 pub use open::{OfflineWal, RecoveredLog};

@@ -1,0 +1,296 @@
+//! A journal that several logs share, so that one fsync makes the appends of all of them durable.
+//!
+//! A log keeps a small batch in memory (`unwritten.rs`), and the batch is durable once the journal
+//! has a copy (`log.rs`). Many batches later reach their segment in one write, after which the
+//! journal drops the copies. It is read only after a crash (`replay.rs`).
+//!
+//! The journal is itself an ordinary log, with one entry for the copies of each *round*. See
+//! "Journals" in `FORMAT.md` for the invariants.
+
+mod copies;
+mod log;
+mod replay;
+mod unwritten;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::mem;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::task::{Poll, Waker};
+
+use littleraft_core::{Entry, EntryKind, HardState, Identity, LogId, SnapshotMeta, Write};
+use parking_lot::Mutex;
+
+use self::copies::BatchCopy;
+pub use self::replay::{MarkedLog, StoredJournal};
+pub(crate) use self::unwritten::Unwritten;
+use crate::disk::Disk;
+use crate::error::Error;
+use crate::maintenance::{Maintainer, Shared};
+use crate::manifest::Mark;
+use crate::wal::{Options, Wal};
+
+/// The journal takes no copies beyond this multiple of the size at which it is trimmed. That also
+/// limits the memory of the unwritten batches.
+const LIMIT_FACTOR: usize = 4;
+const FIRST_SEGMENT_BYTES: u64 = 128 << 10;
+/// The term of all entries.
+const TERM: u64 = 1;
+
+/// The journal of a running process. Its owner [appends](Self::append) whenever it is
+/// [ready](Self::ready), and runs its [maintenance](Self::maintain) and its [trims](Self::trim) on
+/// other threads.
+pub struct Journal {
+    id: u64,
+    trim_bytes: usize,
+    /// Never held during I/O.
+    state: Mutex<State>,
+    /// `None` once the journal is closed.
+    wal: Mutex<Option<Wal>>,
+    maintainer: Mutex<Option<Maintainer>>,
+    trimming: Mutex<()>,
+}
+
+littleraft_core::impl_debug!(Journal { id });
+
+#[derive(Default)]
+struct State {
+    round: Round,
+    writer: Option<Waker>,
+    /// The logs that may need copies, by the number in their mark.
+    logs: BTreeMap<u64, Arc<Shared>>,
+    last_number: u64,
+    /// The last durable entry.
+    last: u64,
+    /// The size of the copies since the last trim.
+    bytes: usize,
+    /// The last entry that no log needs, until the writer has dropped it.
+    obsolete: Option<u64>,
+    is_disk_full: bool,
+    is_closed: bool,
+}
+
+/// The copies of one entry, and the logs that wait for them.
+#[derive(Default)]
+struct Round {
+    copies: Vec<u8>,
+    wakers: Vec<Waker>,
+    is_durable: Arc<OnceLock<bool>>,
+}
+
+impl Drop for Round {
+    /// Unless the round has become durable, its logs now sync their own segments.
+    fn drop(&mut self) {
+        self.is_durable.get_or_init(|| false);
+        self.wakers.drain(..).for_each(Waker::wake);
+    }
+}
+
+/// The methods for the owner.
+impl Journal {
+    /// Creates a journal in `dir`, which must not exist, with an `id` that is never used again. A
+    /// trim is due whenever it has grown by `trim_bytes`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Wal::open`].
+    pub fn create(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        id: u64,
+        trim_bytes: usize,
+    ) -> Result<Arc<Self>, Error> {
+        let options = Options {
+            segment_bytes: trim_bytes as u64 / 2,
+            first_segment_bytes: FIRST_SEGMENT_BYTES,
+            leaves_room: true,
+            ..Options::default()
+        };
+        let identity = Identity { cluster: 0, replica: 1.into(), directory_id: id };
+        let (wal, found) = Wal::open(disk, dir, options, &identity)?;
+        assert_eq!(found.identity, identity, "an earlier journal should have been removed");
+        Ok(Arc::new(Self {
+            id,
+            trim_bytes,
+            state: Mutex::default(),
+            maintainer: Mutex::new(Some(wal.maintainer())),
+            wal: Mutex::new(Some(wal)),
+            trimming: Mutex::new(()),
+        }))
+    }
+
+    /// Waits until there is something to append. Returns `false` once the journal is closed.
+    pub async fn ready(&self) -> bool {
+        poll_fn(|context| {
+            let mut state = self.state.lock();
+            if state.is_closed || !state.round.copies.is_empty() || state.obsolete.is_some() {
+                return Poll::Ready(!state.is_closed);
+            }
+            state.writer = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Persists the waiting copies with one fsync, and wakes their logs.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the disk fails, after which the owner must [close](Self::close) the journal. A full
+    /// disk is not an error.
+    pub fn append(&self) -> Result<(), Error> {
+        let mut wal = self.wal.lock();
+        let Some(wal) = &mut *wal else { return Ok(()) };
+        let mut state = self.state.lock();
+        let mut round = mem::take(&mut state.round);
+        state.round.copies.reserve(round.copies.len());
+        let index = state.last + 1;
+        let write = write_of(index, mem::take(&mut round.copies), state.obsolete.take());
+        drop(state);
+
+        match wal.append(&[&write]) {
+            Ok(_) => {
+                self.state.lock().last = index;
+                round.is_durable.get_or_init(|| true);
+            }
+            Err(Error::NoSpace { .. }) => self.state.lock().is_disk_full = true,
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Checks the files, records the journal's end and prepares its next segment. Call it several
+    /// times per second.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the disk fails or the files were deleted, after which the owner must
+    /// [close](Self::close) the journal.
+    pub fn maintain(&self) -> Result<(), Error> {
+        // Any other error only shows that the check could not be performed.
+        if let Some(Err(lost @ Error::Corrupt(_))) = self.wal.lock().as_ref().map(Wal::check_files)
+        {
+            return Err(lost);
+        }
+        let Some(maintainer) = &*self.maintainer.lock() else { return Ok(()) };
+        maintainer.checkpoint()?;
+        maintainer.run().map(drop)
+    }
+
+    /// Returns whether the journal has grown enough for a [trim](Self::trim), or has no space left.
+    pub fn is_trim_due(&self) -> bool {
+        let state = self.state.lock();
+        state.bytes >= self.trim_bytes || state.is_disk_full
+    }
+
+    /// Makes all logs complete without the present copies, and then drops those.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a log cannot write its batches. The journal then keeps all copies, and the call can
+    /// be repeated.
+    pub fn trim(&self) -> Result<(), Error> {
+        let _trimming = self.trimming.lock();
+        // Note the last entry first, so that the syncs cover each copy that is dropped.
+        let state = self.state.lock();
+        let (last, bytes, logs) = (state.last, state.bytes, state.logs.clone());
+        drop(state);
+        for (number, log) in logs {
+            if self.is_closed() {
+                return Ok(());
+            }
+            let had_ended = log.is_dropped();
+            log.sync_unwritten()?;
+            // This fails only if it closes the log, whose owner reports that.
+            drop(log.checkpoint());
+            if had_ended {
+                self.forget(number);
+            }
+        }
+        let mut state = self.state.lock();
+        state.bytes -= bytes;
+        state.is_disk_full = false;
+        state.obsolete = (last > 0).then_some(last);
+        state.wake_writer();
+        Ok(())
+    }
+
+    /// Makes all logs sync their own segments from now on, and waits until the files are released.
+    pub fn close(&self) {
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        state.round = Round::default();
+        state.wake_writer();
+        drop(state);
+        *self.maintainer.lock() = None;
+        *self.wal.lock() = None;
+        drop(self.trimming.lock());
+    }
+
+    /// Returns whether the journal has been [closed](Self::close).
+    pub fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+}
+
+/// The methods for the logs.
+impl Journal {
+    /// Returns a new mark for a log.
+    fn register(&self, log: Arc<Shared>) -> Mark {
+        let state = &mut *self.state.lock();
+        state.last_number += 1;
+        state.logs.insert(state.last_number, log);
+        Mark { journal: self.id, log: state.last_number, is_lost: false }
+    }
+
+    /// Forgets a log, all of whose batches are durable in its segments.
+    fn forget(&self, number: u64) {
+        let log = self.state.lock().logs.remove(&number);
+        drop(log);
+    }
+
+    /// Stores a copy without blocking, and returns whether it is durable. Only one task may poll the
+    /// future.
+    async fn store(&self, copy: BatchCopy<'_>) -> bool {
+        let enqueue = poll_fn(|context| Poll::Ready(self.enqueue(copy, context.waker())));
+        let Some(is_durable) = enqueue.await else { return false };
+        poll_fn(|_| is_durable.get().copied().map_or(Poll::Pending, Poll::Ready)).await
+    }
+
+    /// Adds a copy to the next round, and returns the outcome of that round.
+    fn enqueue(&self, copy: BatchCopy<'_>, waker: &Waker) -> Option<Arc<OnceLock<bool>>> {
+        let state = &mut *self.state.lock();
+        if state.is_closed || state.is_disk_full || state.bytes >= LIMIT_FACTOR * self.trim_bytes {
+            return None;
+        }
+        state.bytes += copy.bytes.len();
+        copy.encode(&mut state.round.copies);
+        state.round.wakers.push(waker.clone());
+        state.wake_writer();
+        Some(state.round.is_durable.clone())
+    }
+}
+
+impl State {
+    fn wake_writer(&mut self) {
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
+    }
+}
+
+/// Returns the write that stores `copies` at `index`, and drops the entries up to `obsolete`.
+fn write_of(index: u64, copies: Vec<u8>, obsolete: Option<u64>) -> Write {
+    let entry = Entry {
+        position: LogId::new(index, TERM),
+        proposal: 0,
+        kind: EntryKind::Command,
+        time: 0,
+        checksum: crc32c::crc32c(&copies),
+        payload: copies.into(),
+    };
+    let base = |index| SnapshotMeta { position: LogId::new(index, TERM), ..Default::default() };
+    let base = obsolete.map(base).map(Box::new);
+    Write { id: 0, hard_state: HardState::default(), base, entries: [entry].into() }
+}
