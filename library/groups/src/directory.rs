@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! lock                  held by the running process
+//! journal               the newest batches of the busy groups, until the host has stopped
 //! groups/7/data         the data directory of group 7
 //! groups/7/data.member  its member file
 //! removed/3             the last `Departure` of group 3 from this host, in CBOR; empty in 0.3.0
@@ -9,6 +10,7 @@
 //! restored/7            what the `restore` command has written, until it replaces `groups/7`
 //! restored/7/replaces   the cluster of its backup, little-endian, if only this group was restored
 //! kept/7/1              what the first such restore has replaced
+//! kept/journal/1        the first journal that was corrupt
 //! ```
 
 use std::io::{self, ErrorKind};
@@ -24,6 +26,7 @@ use crate::error::Error;
 
 const FILE_BYTES_MAX: usize = 1 << 20;
 
+#[derive(Clone)]
 pub(crate) struct Directory {
     disk: Arc<dyn Disk>,
     root: PathBuf,
@@ -43,12 +46,39 @@ impl Directory {
             _ => Error::file("lock", root, error),
         })?;
         let directory = Self { disk, root: root.into() };
-        for group in directory.ids("trash")? {
-            let trash = directory.path("trash", group);
+        let groups = directory.ids("trash")?.into_iter().map(|id| directory.path("trash", id));
+        for trash in groups.chain([root.join("trash/journal")]) {
             let removed = directory.disk.remove_dir(&trash);
             removed.map_err(|error| Error::file("delete", &trash, error))?;
         }
         Ok((directory, lock))
+    }
+
+    pub(crate) fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    pub(crate) fn journal_dir(&self) -> PathBuf {
+        self.root.join("journal")
+    }
+
+    pub(crate) fn has_journal(&self) -> Result<bool, Error> {
+        self.exists(&self.journal_dir())
+    }
+
+    /// Deletes the journal atomically, because a part of it would look corrupt.
+    pub(crate) fn remove_journal(&self) -> Result<(), Error> {
+        let dir = self.journal_dir();
+        let removed = self.delete(&dir, &self.root.join("trash/journal"));
+        removed.map_err(|error| Error::file("remove", &dir, error))
+    }
+
+    /// Moves a corrupt journal aside, and returns its new path.
+    pub(crate) fn keep_journal(&self) -> Result<PathBuf, Error> {
+        let dir = self.journal_dir();
+        let kept = self.unused_dir(&self.root.join("kept/journal"));
+        let moved = kept.and_then(|kept| self.move_dir(&dir, &kept).map(|()| kept));
+        moved.map_err(|error| Error::file("move", &dir, error))
     }
 
     /// Returns the groups that have a directory, in ascending order.
@@ -93,9 +123,7 @@ impl Directory {
                 Some(End::Deleted) => self.disk.remove_dir(&kept)?,
                 None => {}
             }
-            self.disk.remove_dir(&trash)?;
-            self.move_dir(&dir, &trash)?;
-            self.disk.remove_dir(&trash)
+            self.delete(&dir, &trash)
         };
         remove().map_err(|error| Error::file("remove", &dir, error))
     }
@@ -127,6 +155,12 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Error::file("read", path, error)),
         }
+    }
+
+    fn delete(&self, dir: &Path, trash: &Path) -> io::Result<()> {
+        self.disk.remove_dir(trash)?;
+        self.move_dir(dir, trash)?;
+        self.disk.remove_dir(trash)
     }
 
     fn move_dir(&self, from: &Path, to: &Path) -> io::Result<()> {

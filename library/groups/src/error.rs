@@ -107,6 +107,10 @@ impl Error {
         Self::Io { context: context.into(), source: source.into() }
     }
 
+    pub(crate) fn log(action: &str, path: &Path, source: littleraft_wal::Error) -> Self {
+        Self::file(action, path, io::Error::other(source))
+    }
+
     pub(crate) fn file(action: &str, path: &Path, source: io::Error) -> Self {
         Self::io(format!("cannot {action} {}", path.display()), source)
     }

@@ -6,7 +6,7 @@ use std::{io, path};
 
 use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{StartError, StopReason, TransferError};
-use littleraft::internal::{Host, TaskKind};
+use littleraft::internal::TaskKind;
 use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
@@ -15,9 +15,11 @@ use littleraft::{Builder, Pending, Replica};
 use crate::delete::delete;
 use crate::directory::Directory;
 use crate::error::Error;
+use crate::journal::{HostJournal, TRIM_BYTES};
 use crate::manager::manage;
 use crate::node::Node;
 use crate::options::Options;
+use crate::platform::Platform;
 use crate::replicas::Replicas;
 use crate::runtime::Runtime;
 use crate::transport::{Endpoint, Network, Report, tcp};
@@ -71,7 +73,20 @@ impl<M: RawStateMachine> Groups<M> {
     /// # Errors
     /// Returns an error if the options are invalid, or if the directory or the port is unavailable.
     pub fn start(
+        options: Options,
+        start: impl Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
+        Self::start_with_disk(options, None, start)
+    }
+
+    /// Like [`start`](Self::start), with a custom disk for the journal and all groups.
+    ///
+    /// # Errors
+    /// See [`start`](Self::start).
+    #[doc(hidden)]
+    pub fn start_with_disk(
         mut options: Options,
+        disk: Option<Arc<dyn Disk>>,
         start: impl Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
         options.check()?;
@@ -83,7 +98,9 @@ impl<M: RawStateMachine> Groups<M> {
         let runtime = Runtime::start(options.threads)
             .map_err(|error| Error::io("cannot spawn a thread", error))?;
         let listen = |endpoint| tcp::listen(&options, endpoint);
-        Self::start_on(&options, runtime.host(), Arc::new(RealDisk), listen, max_descriptors, start)
+        let platform =
+            Platform { host: runtime.host(), disk, max_descriptors, trim_bytes: TRIM_BYTES };
+        Self::start_on(&options, platform, listen, start)
     }
 
     /// Like [`start`](Self::start), on a simulated host.
@@ -93,19 +110,20 @@ impl<M: RawStateMachine> Groups<M> {
     #[doc(hidden)]
     pub fn start_on(
         options: &Options,
-        host: Arc<dyn Host>,
-        disk: Arc<dyn Disk>,
+        platform: Platform,
         listen: impl FnOnce(Arc<Endpoint>) -> io::Result<Box<dyn Network>>,
-        max_descriptors: u64,
         start: impl Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
+        let host = platform.host.clone();
+        let disk = platform.disk.clone().unwrap_or_else(|| Arc::new(RealDisk));
         let (directory, lock) = Directory::open(disk, &options.dir)?;
         let endpoint = Endpoint::new(options.id, host.clone());
         let network = listen(endpoint.clone());
         endpoint.connect(network.map_err(|error| Error::io("cannot start the transport", error))?);
         let present = directory.groups()?;
-        let node = Node::start(host.clone(), endpoint, lock)?;
-        let replicas = Replicas::new(options, node, directory, max_descriptors, Box::new(start));
+        let journal = HostJournal::start(host.clone(), directory.clone(), platform.trim_bytes);
+        let node = Node::start(host.clone(), endpoint, journal, lock)?;
+        let replicas = Replicas::new(options, node, directory, platform, Box::new(start));
         let handle = Handle(Arc::new(replicas));
         host.spawn_worker(TaskKind::Lifecycle, Box::pin(manage(handle.0.clone(), present)))
             .map_err(|error| Error::io("cannot spawn a thread", error))?;
@@ -336,9 +354,13 @@ mod tests {
         let runtime = Runtime::start(1).unwrap();
         let listen = |endpoint| tcp::listen(&options, endpoint);
         let start = |_, builder: Builder<Witness>| builder.start_witness();
-        let groups =
-            Groups::start_on(&options, runtime.host(), Arc::new(RealDisk), listen, 280, start)
-                .unwrap();
+        let platform = Platform {
+            host: runtime.host(),
+            disk: None,
+            max_descriptors: 280,
+            trim_bytes: TRIM_BYTES,
+        };
+        let groups = Groups::start_on(&options, platform, listen, start).unwrap();
         groups.open(1).unwrap();
         let error = groups.open(2).unwrap_err().to_string();
         assert_eq!(

@@ -70,10 +70,12 @@
 //! | `leaders` | Spreads the leaders over the hosts. |
 //! | `transport` | The shared connections, and the detection of failed hosts. |
 //! | `runtime` | The shared threads and timers. |
+//! | `journal` | The journal, with which the busy groups share each fsync. |
 //! | `directory` | The files of a host. |
 //! | `departure` | The record of a group that has left a host. |
 //! | `limits` | The resource limits per group and per process. |
 //! | `locks` | A lock for each group. |
+//! | `platform` | What the test cluster replaces. |
 //! | `options` | The settings. |
 //! | `error` | The errors. |
 
@@ -86,12 +88,14 @@ mod departure;
 mod directory;
 mod error;
 mod groups;
+mod journal;
 mod leaders;
 mod limits;
 mod locks;
 mod manager;
 mod node;
 mod options;
+mod platform;
 mod replicas;
 mod runtime;
 mod transport;
@@ -101,8 +105,9 @@ pub use self::error::Error;
 pub use self::groups::{Groups, HostStatus};
 pub use self::options::Options;
 
-/// The transport interface, for the test cluster. These items may change in any release.
+/// The interfaces for the test cluster. These items may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::platform::Platform;
     pub use crate::transport::{Endpoint, Network};
 }

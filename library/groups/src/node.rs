@@ -16,6 +16,7 @@ use littleraft::{Pending, Replica};
 use parking_lot::{Mutex, RwLock};
 
 use crate::error::Error;
+use crate::journal::HostJournal;
 use crate::leaders::{Balancer, Leaders};
 use crate::transport::{Endpoint, Report, TICK};
 
@@ -30,6 +31,7 @@ pub(crate) struct Node<M: RawStateMachine> {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) leaders: Arc<Leaders>,
+    pub(crate) journal: HostJournal,
     /// The outcome of the last start of each group.
     replicas: RwLock<BTreeMap<u64, Result<Replica<M>, Error>>>,
     pub(crate) is_draining: AtomicBool,
@@ -44,6 +46,7 @@ impl<M: RawStateMachine> Node<M> {
     pub(crate) fn start(
         host: Arc<dyn Host>,
         endpoint: Arc<Endpoint>,
+        journal: HostJournal,
         lock: Box<dyn DiskLock>,
     ) -> Result<Arc<Self>, Error> {
         let resources = Resources { endpoint: endpoint.clone(), _lock: lock };
@@ -51,6 +54,7 @@ impl<M: RawStateMachine> Node<M> {
             host,
             endpoint: endpoint.clone(),
             leaders: Arc::default(),
+            journal,
             replicas: RwLock::default(),
             is_draining: AtomicBool::new(false),
             admin_port: Mutex::default(),
@@ -159,8 +163,14 @@ impl<M: RawStateMachine> Node<M> {
         // The heartbeats continue during the stop, because the leaders are still being transferred.
         let outcome = select(pin!(stop), pin!(self.watch())).await.factor_first().0;
         self.endpoint.flush();
-        drop(resources);
-        self.stopped.set(outcome);
+        let node = self.clone();
+        let release = async move {
+            node.journal.stop();
+            drop(resources);
+            node.stopped.set(outcome);
+        };
+        let spawned = self.host.spawn_worker(TaskKind::Lifecycle, Box::pin(release));
+        spawned.expect("this task should keep the threads running");
     }
 
     /// Sends heartbeats and balances the leaders, forever.

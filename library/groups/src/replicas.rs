@@ -19,6 +19,7 @@ use crate::limits;
 use crate::locks::Locks;
 use crate::node::Node;
 use crate::options::Options;
+use crate::platform::Platform;
 use crate::transport::{Call, Link};
 
 pub(crate) type Start<M> =
@@ -31,8 +32,7 @@ pub(crate) struct Replicas<M: RawStateMachine> {
     pub(crate) directory: Directory,
     pub(crate) listeners: Listeners,
     limits: Arc<SharedLimits>,
-    /// The number of files that the process may open.
-    max_descriptors: u64,
+    platform: Platform,
     start: Start<M>,
     locks: Locks,
     /// The groups that the application has opened so that they can add this host.
@@ -45,7 +45,7 @@ impl<M: RawStateMachine> Replicas<M> {
         options: &Options,
         node: Arc<Node<M>>,
         directory: Directory,
-        max_descriptors: u64,
+        platform: Platform,
         start: Start<M>,
     ) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl<M: RawStateMachine> Replicas<M> {
             directory,
             listeners: Listeners::default(),
             limits: limits::shared_limits(options),
-            max_descriptors,
+            platform,
             start,
             locks: Locks::default(),
             awaited: Mutex::default(),
@@ -208,6 +208,8 @@ impl<M: RawStateMachine> Replicas<M> {
         {
             self.record(group, departure)?;
         }
+        // This also completes a directory that a restore is about to move aside.
+        self.node.journal.release(group)?;
         if self.directory.is_restored(group)? {
             self.end_for_restore(group)?;
             self.directory.install_restored(group)?;
@@ -263,11 +265,13 @@ impl<M: RawStateMachine> Replicas<M> {
         };
         // The link stays reserved until the outcome is recorded, even if the replica fails earlier.
         let builder = self.configure(group, builder.cluster(link.clone()));
-        let started =
-            limits::check_descriptors(self.max_descriptors, self.node.endpoint.link_count())
-                .and_then(|()| {
-                    (self.start)(group, builder).map_err(|source| Error::Start { group, source })
-                });
+        let started = limits::check_descriptors(
+            self.platform.max_descriptors,
+            self.node.endpoint.link_count(),
+        )
+        .and_then(|()| {
+            (self.start)(group, builder).map_err(|source| Error::Start { group, source })
+        });
         self.node.insert(group, &started)?;
         started
     }
@@ -278,6 +282,8 @@ impl<M: RawStateMachine> Replicas<M> {
             limits: self.limits.clone(),
             tuning: limits::tuning(),
             data_dir: self.directory.data_dir(group),
+            disk: self.platform.disk.clone(),
+            journal: self.node.journal.running(),
         };
         let leaders = self.node.leaders.clone();
         let listeners = self.listeners.clone();

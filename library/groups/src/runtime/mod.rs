@@ -3,12 +3,15 @@
 //! | Tasks | Threads |
 //! |---|---|
 //! | Raft loops, which never block | A fixed number. Each loop stays on its thread. |
+//! | Logs | The thread of their loop, which they leave while they block. |
+//! | The journal | One. |
 //! | State machines | A pool, which grows while its threads are blocked. |
-//! | Logs and other files | A larger pool of the same kind, so that many fsyncs overlap. |
+//! | Other work on files | A larger pool of the same kind, so that many fsyncs overlap. |
 //! | Saving, reading and staging snapshots | One each, because they wait for each other. |
 
 mod pool;
 mod timers;
+mod wakeups;
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,6 +26,7 @@ use tracing::{Instrument, Span};
 
 use self::pool::Pool;
 use self::timers::Timers;
+pub(crate) use self::wakeups::defer_wakeups;
 
 const DISK_THREADS: usize = 32;
 /// The time with little progress after which each pool adds a thread.
@@ -35,16 +39,18 @@ pub(crate) struct Runtime {
     next_raft: AtomicUsize,
     apply: Arc<Pool>,
     disk: Arc<Pool>,
+    journal: Arc<Pool>,
     timers: Arc<Timers>,
 }
 
 impl Runtime {
     pub(crate) fn start(threads: usize) -> io::Result<Arc<Self>> {
         let runtime = Arc::new(Self {
-            raft: (0..threads).map(|_| Pool::new("groups-raft", 1)).collect(),
+            raft: (0..threads).map(|_| Pool::with_rounds("groups-raft")).collect(),
             next_raft: AtomicUsize::new(0),
             apply: Pool::new("groups-apply", threads),
             disk: Pool::new("groups-disk", DISK_THREADS.max(threads)),
+            journal: Pool::with_rounds("groups-journal"),
             timers: Arc::default(),
         });
         runtime.pools().try_for_each(Pool::start)?;
@@ -61,7 +67,12 @@ impl Runtime {
     }
 
     fn pools(&self) -> impl Iterator<Item = &Arc<Pool>> {
-        self.raft.iter().chain([&self.apply, &self.disk])
+        self.raft.iter().chain([&self.apply, &self.disk, &self.journal])
+    }
+
+    /// Returns the caller's Raft thread, or else the first one.
+    fn own_raft(&self) -> &Arc<Pool> {
+        self.raft.iter().find(|pool| pool.is_current()).unwrap_or(&self.raft[0])
     }
 
     /// Makes a task keep the threads running.
@@ -127,6 +138,8 @@ impl Host for SharedHost {
                 return RealHost.spawn_worker(kind, task.boxed());
             }
             TaskKind::Apply => runtime.apply.spawn(task),
+            TaskKind::Log => runtime.own_raft().spawn_movable(&runtime.disk, task),
+            TaskKind::Journal => runtime.journal.spawn(task),
             _ => runtime.disk.spawn(task),
         }
         Ok(())
@@ -134,6 +147,10 @@ impl Host for SharedHost {
 
     fn has_threads(&self) -> bool {
         true
+    }
+
+    fn request_blocking(&self) -> bool {
+        pool::request_blocking()
     }
 }
 

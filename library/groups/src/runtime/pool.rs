@@ -4,14 +4,17 @@
 //! that slow groups cannot stall the others. A general-purpose pool for blocking work would
 //! instead add a thread for every task of a burst, and a burst involves all groups.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, thread};
+use std::{io, ptr, thread};
 
-use async_task::{Runnable, Task};
+use async_task::{Runnable, ScheduleInfo, Task, WithInfo};
 use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use super::wakeups::{defer, defer_wakeups};
 
 /// The time after which an unused thread exits, unless it is the last one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,9 +24,27 @@ const POLLS_MIN: u64 = 10;
 const BUSY_THREADS_MAX: usize = 32;
 /// The limit of growth, which a pool only reaches if as many tasks hang.
 const THREADS_MAX: usize = 256;
+/// The maximum number of tasks in a round, which limits how long a wakeup is deferred.
+const ROUND_TASKS_MAX: usize = 256;
+
+thread_local! {
+    /// The address of this thread's pool, if that runs rounds.
+    static ROUNDS_OF: Cell<usize> = const { Cell::new(0) };
+    /// Whether the running task has requested to continue in its pool for blocking work.
+    static WANTS_TO_BLOCK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Moves a task from [`Pool::spawn_movable`] to its other pool, if it yields now. Returns `false` if
+/// it is there already.
+pub(super) fn request_blocking() -> bool {
+    WANTS_TO_BLOCK.set(ROUNDS_OF.get() != 0);
+    WANTS_TO_BLOCK.get()
+}
 
 pub(super) struct Pool {
     name: &'static str,
+    /// Whether its only thread runs the queued tasks as one round, and defers their wakeups.
+    runs_rounds: bool,
     /// The number of threads that the pool starts without waiting.
     size: usize,
     state: Mutex<State>,
@@ -50,7 +71,18 @@ impl State {
 impl Pool {
     pub(super) fn new(name: &'static str, size: usize) -> Arc<Self> {
         let (state, has_task, has_backlog) = Default::default();
-        Arc::new(Self { name, size, state, has_task, has_backlog })
+        Arc::new(Self { name, runs_rounds: false, size, state, has_task, has_backlog })
+    }
+
+    /// Returns a pool of one thread, which wakes other threads only after each round of tasks.
+    pub(super) fn with_rounds(name: &'static str) -> Arc<Self> {
+        let (state, has_task, has_backlog) = Default::default();
+        Arc::new(Self { name, runs_rounds: true, size: 1, state, has_task, has_backlog })
+    }
+
+    /// Returns whether the caller is in a round of this pool.
+    pub(super) fn is_current(&self) -> bool {
+        ROUNDS_OF.get() == ptr::from_ref(self).addr()
     }
 
     /// Starts the first thread, so that a later lack of threads only costs time.
@@ -68,6 +100,20 @@ impl Pool {
     pub(super) fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
         let pool = self.clone();
         detach(async_task::spawn(future, move |task| pool.push(task)));
+    }
+
+    /// Runs a future here, except for each poll that follows a [request](request_blocking).
+    pub(super) fn spawn_movable(
+        self: &Arc<Self>,
+        blocking: &Arc<Self>,
+        future: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let (home, blocking) = (self.clone(), blocking.clone());
+        let schedule = move |task, info: ScheduleInfo| {
+            let wants_to_block = info.woken_while_running && WANTS_TO_BLOCK.take();
+            if wants_to_block { blocking.push(task) } else { home.push(task) }
+        };
+        detach(async_task::spawn(future, WithInfo(schedule)));
     }
 
     /// Runs a future that is not `Send`. The pool must have one thread, and must not grow.
@@ -91,10 +137,24 @@ impl Pool {
     fn push(self: &Arc<Self>, task: Runnable) {
         let mut state = self.state.lock();
         state.queue.push_back(task);
+        if !self.is_current() && !defer(self) {
+            self.wake_one(&mut state);
+        }
+    }
+
+    /// Wakes the threads for a number of new `tasks`.
+    pub(super) fn wake(self: &Arc<Self>, tasks: usize) {
+        let mut state = self.state.lock();
+        for _ in 0..tasks.min(state.queue.len()).min(state.threads.max(self.size) + 1) {
+            self.wake_one(&mut state);
+        }
+    }
+
+    fn wake_one(self: &Arc<Self>, state: &mut State) {
         if self.has_task.notify_one() {
             return;
         }
-        if state.threads >= self.size || self.add_thread(&mut state).is_err() {
+        if state.threads >= self.size || self.add_thread(state).is_err() {
             self.has_backlog.notify_one();
         }
     }
@@ -107,12 +167,20 @@ impl Pool {
     }
 
     fn work(&self) {
+        if self.runs_rounds {
+            ROUNDS_OF.set(ptr::from_ref(self).addr());
+        }
         let mut state = self.state.lock();
         while !state.is_closed {
-            if let Some(task) = state.queue.pop_front() {
+            if self.runs_rounds && !state.queue.is_empty() {
+                let count = state.queue.len().min(ROUND_TASKS_MAX);
+                let round: Vec<_> = state.queue.drain(..count).collect();
+                MutexGuard::unlocked(&mut state, || {
+                    defer_wakeups(|| round.into_iter().for_each(run))
+                });
+            } else if let Some(task) = state.queue.pop_front() {
                 state.polls += 1;
-                // A panic ends only its task, and the panic hook has reported it.
-                drop(MutexGuard::unlocked(&mut state, || catch_unwind(|| task.run())));
+                MutexGuard::unlocked(&mut state, || run(task));
             } else if self.has_task.wait_for(&mut state, IDLE_TIMEOUT).timed_out()
                 && state.queue.is_empty()
                 && state.threads > 1
@@ -140,6 +208,11 @@ impl Pool {
             }
         }
     }
+}
+
+/// A panic ends only its task, and the panic hook has reported it.
+fn run(task: Runnable) {
+    drop(catch_unwind(|| task.run()));
 }
 
 fn detach((runnable, task): (Runnable, Task<()>)) {

@@ -11,6 +11,8 @@ use littleraft::internal::{Host, RealHost};
 use littleraft_core::Instant;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::wakeups::defer_wakeups;
+
 /// A deadline that is at least this far away is rounded up to a multiple of [`GRID_NANOS`], so that
 /// the heartbeats of many groups share a wakeup and a frame. Short election timeouts stay random.
 const ROUNDED_DELAY_MIN: Duration = Duration::from_millis(800);
@@ -61,7 +63,8 @@ impl Timers {
                 state.wakes_at = now + delay;
                 self.has_changed.wait_for(&mut state, delay);
             } else {
-                MutexGuard::unlocked(&mut state, || due.into_values().for_each(Waker::wake));
+                let wake = || due.into_values().for_each(Waker::wake);
+                MutexGuard::unlocked(&mut state, || defer_wakeups(wake));
             }
         }
     }

@@ -32,6 +32,7 @@ use self::signals::Signals;
 pub(crate) use self::signals::{Call, Signal};
 use crate::departure::Notice;
 use crate::error::Error;
+use crate::runtime::defer_wakeups;
 
 /// Carries frames to other hosts, and passes their frames to an [`Endpoint`].
 pub trait Network: Send + Sync {
@@ -74,11 +75,11 @@ impl Endpoint {
                 let failures = self.peers.lock().handle_heartbeat(self.host.monotonic(), heartbeat);
                 self.report(failures);
             }
-            Frame::Messages(messages) => {
+            Frame::Messages(messages) => defer_wakeups(|| {
                 for (group, message) in messages {
                     self.deliver(group, message);
                 }
-            }
+            }),
         }
         Ok(())
     }

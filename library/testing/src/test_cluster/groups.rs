@@ -15,7 +15,7 @@ use littleraft::error::StartError;
 use littleraft::internal::Host;
 use littleraft::raw::RawStateMachine;
 use littleraft::transport::MessageClass;
-use littleraft_groups::internal::{Endpoint, Network};
+use littleraft_groups::internal::{Endpoint, Network, Platform};
 use littleraft_groups::{Error, Groups, Options};
 use send_wrapper::SendWrapper;
 
@@ -23,6 +23,9 @@ use super::hosts::{Hosts, address};
 use super::shared::{Listener, Payload, Transport};
 use super::{App, TestCluster};
 use crate::internal::disk::LOG_DIR;
+
+/// The journal is trimmed early, so that short tests cover that.
+const TRIM_BYTES: usize = 16 << 10;
 
 /// Groups. These methods require the feature `groups`, and an [`App::groups`].
 impl<M: RawStateMachine> TestCluster<M> {
@@ -127,14 +130,9 @@ fn start_empty<M: RawStateMachine>(
         hosts.start_replica(id, group, app, builder.state_dir(state_dir))
     };
     let disk = Arc::new(hosts.get(id).hardware.disk.clone());
-    Groups::start_on(
-        &Options::new(id, address(id), LOG_DIR),
-        host,
-        disk,
-        listen,
-        u64::MAX,
-        start_group,
-    )
+    let platform =
+        Platform { host, disk: Some(disk), max_descriptors: u64::MAX, trim_bytes: TRIM_BYTES };
+    Groups::start_on(&Options::new(id, address(id), LOG_DIR), platform, listen, start_group)
 }
 
 /// Opens the groups before the host would, so that a test can use them at once.

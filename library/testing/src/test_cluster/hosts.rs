@@ -143,7 +143,8 @@ impl Hosts {
         assert!(app.groups.is_none(), "the `App` has groups; use `TestCluster::start_groups`");
         let same_app = app.clone();
         self.boot(id, move |hosts| hosts.start(id, &same_app).map(drop));
-        let builder = self.builder(id).cluster(self.transport(id));
+        let disk = self.get(id).hardware.disk.clone();
+        let builder = self.builder(id).disk(disk).cluster(self.transport(id));
         let replica = self.start_replica(id, 0, app, builder)?;
         assert!(
             self.shared.is_listening(id) || replica.status().stopped.is_some(),
@@ -166,7 +167,8 @@ impl Hosts {
         drop(previous);
     }
 
-    /// Starts a replica and its tasks in a new process. The builder must have its transport.
+    /// Starts a replica and its tasks in a new process. The builder must have its disk and its
+    /// transport.
     pub(super) fn start_replica<M: RawStateMachine>(
         self: &Rc<Self>,
         id: u64,
@@ -178,8 +180,7 @@ impl Hosts {
         let name = app.groups.map_or(id.to_string(), |_| format!("{id} in group {group}"));
         let comparer = app.comparer(self.values.clone(), id);
         let starter = self.starter(id, name, Some(comparer), self.settings.has_frequent_snapshots);
-        let builder = builder.disk(disk.clone()).virtual_process(starter);
-        let replica = app.start(group, builder, Arc::new(disk))?;
+        let replica = app.start(group, builder.virtual_process(starter), Arc::new(disk))?;
         let process = self.get(id).processes.last().cloned();
         let process = process.expect("replica should have a process");
         for task in app.tasks(&replica) {

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::ops::Range;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -52,10 +53,8 @@ impl RawStateMachine for Counter {
 }
 
 pub async fn run(host: &Host, sync_delay: Duration) -> Result<()> {
-    let groups = Groups::start(host.options(), move |_, mut builder| {
-        if !sync_delay.is_zero() {
-            builder = builder.disk(SlowDisk { sync_delay });
-        }
+    let disk = (!sync_delay.is_zero()).then(|| Arc::new(SlowDisk { sync_delay }) as _);
+    let groups = Groups::start_with_disk(host.options(), disk, |_, builder| {
         builder.start(Counter::default)
     })?;
     host.create_groups(&groups)?;

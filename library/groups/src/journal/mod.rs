@@ -1,0 +1,132 @@
+//! Runs the journal of a host, with which one fsync covers the appends of all busy groups.
+//!
+//! The journal exists from the start of the host to its stop. `littleraft-wal` has its rules, and
+//! `replay.rs` makes the data directories independent of it.
+
+mod replay;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use littleraft::internal::{Host, TaskKind, Work, yield_now};
+use littleraft_wal::{Error as WalError, Journal, MarkedLog};
+use parking_lot::Mutex;
+
+use self::replay::replay;
+use crate::directory::Directory;
+use crate::error::Error;
+
+/// The growth of the journal after which all logs write their batches, so that it can drop them.
+pub(crate) const TRIM_BYTES: usize = 64 << 20;
+/// The interval at which the journal records its end, and checks whether a trim is due.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
+/// The delay before a failed trim is repeated.
+const TRIM_BACKOFF: Duration = Duration::from_secs(5);
+
+pub(crate) struct HostJournal {
+    host: Arc<dyn Host>,
+    directory: Directory,
+    /// Without a journal, each group syncs its own log.
+    running: Option<Arc<Journal>>,
+    replaying: Mutex<()>,
+}
+
+impl HostJournal {
+    /// Replays the journal of the previous process, and starts a new one. A failure affects only
+    /// the groups that need the old journal, which is then kept.
+    pub(crate) fn start(host: Arc<dyn Host>, directory: Directory, trim_bytes: usize) -> Self {
+        let running = replay(&directory, &*host)
+            .and_then(|()| create(&host, &directory, trim_bytes))
+            .inspect_err(|error| tracing::warn!("{error}; each group syncs its own log"));
+        Self { host, directory, running: running.ok(), replaying: Mutex::new(()) }
+    }
+
+    pub(crate) fn running(&self) -> Option<Arc<Journal>> {
+        self.running.clone()
+    }
+
+    /// Lets the log of a stopped group open, or makes it corrupt if its journal is lost.
+    pub(crate) fn release(&self, group: u64) -> Result<(), Error> {
+        let (disk, dir) = (self.directory.disk(), self.directory.data_dir(group));
+        // If the directory is unreadable, the replica reports that when it starts.
+        if !matches!(MarkedLog::open(&**disk, &dir), Ok(Some(_))) {
+            return Ok(());
+        }
+        let _replaying = self.replaying.lock();
+        if self.running.is_none() {
+            replay(&self.directory, &*self.host)?;
+        }
+        let release = |log: MarkedLog<'_>| log.release(self.running.as_deref());
+        let released = MarkedLog::open(&**disk, &dir).and_then(|log| log.map_or(Ok(()), release));
+        released.map_err(|error| Error::log("complete", &dir, error))
+    }
+
+    /// Leaves only ordinary data directories, even if a group has failed. No group may be running.
+    pub(crate) fn stop(&self) {
+        if let Some(journal) = &self.running {
+            journal.close();
+        }
+        if let Err(error) = replay(&self.directory, &*self.host) {
+            tracing::warn!("{error}; the next start replays the journal");
+        }
+    }
+}
+
+fn create(
+    host: &Arc<dyn Host>,
+    directory: &Directory,
+    trim_bytes: usize,
+) -> Result<Arc<Journal>, Error> {
+    let dir = directory.journal_dir();
+    let journal = Journal::create(directory.disk().clone(), &dir, host.random(), trim_bytes)
+        .map_err(|error| Error::log("create", &dir, error))?;
+    let tasks = [
+        (TaskKind::Journal, write(journal.clone(), host.clone()).boxed()),
+        (TaskKind::Maintenance, maintain(journal.clone(), host.clone()).boxed()),
+    ];
+    let started = tasks.into_iter().try_for_each(|(kind, task)| host.spawn_worker(kind, task));
+    started.inspect_err(|_| journal.close()).map_err(|_| Error::Stopped)?;
+    Ok(journal)
+}
+
+/// Appends the copies that have arrived during the previous append, until the journal is closed.
+async fn write(journal: Arc<Journal>, host: Arc<dyn Host>) {
+    while journal.ready().await {
+        host.take_time_for(Work::Sync).await;
+        close_on_failure(&journal, journal.append());
+        // The wakeups of the logs take effect at the end of this poll.
+        yield_now().await;
+    }
+}
+
+async fn maintain(journal: Arc<Journal>, host: Arc<dyn Host>) {
+    // A trim takes an fsync for each log, so it must not delay the journal's own checkpoints.
+    let trims = Arc::new(());
+    while !journal.is_closed() {
+        close_on_failure(&journal, journal.maintain());
+        if journal.is_trim_due() && Arc::strong_count(&trims) == 1 {
+            let task = trim(journal.clone(), host.clone(), trims.clone());
+            // This fails only if the host has stopped.
+            drop(host.spawn_worker(TaskKind::Maintenance, task.boxed()));
+        }
+        host.sleep_until(host.monotonic() + MAINTENANCE_INTERVAL).await;
+    }
+}
+
+async fn trim(journal: Arc<Journal>, host: Arc<dyn Host>, _running: Arc<()>) {
+    if let Err(error) = journal.trim() {
+        tracing::warn!(%error, "the journal keeps its copies");
+        host.sleep_until(host.monotonic() + TRIM_BACKOFF).await;
+    }
+}
+
+/// A failed write or fsync is never retried, because the page cache cannot be trusted.
+fn close_on_failure(journal: &Journal, result: Result<(), WalError>) {
+    if let Err(error) = result
+        && !journal.is_closed()
+    {
+        tracing::error!(%error, "the journal has failed; each group syncs its own log");
+        journal.close();
+    }
+}
