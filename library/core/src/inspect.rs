@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use core::time::Duration;
 
 use crate::extensions::health::could_take_over;
-use crate::figure2::leader::Progress;
+use crate::figure2::leader::{Progress, reached_by_quorum};
 use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
 use crate::{Config, Index, Instant, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
@@ -190,6 +190,21 @@ impl Raft {
     /// Returns the index of the last entry that is durable on this replica.
     pub fn durable_index(&self) -> u64 {
         self.server.log.durable_index().0
+    }
+
+    /// Returns whether [`Input::Synced`](crate::Input::Synced) could lead to a message, a commit or
+    /// an event. If not, and if all committed entries are durable, it may wait for the next input.
+    pub fn awaits_sync(&self) -> bool {
+        let server = &self.server;
+        let last = server.log.last_index();
+        let may_advance = || match &self.state {
+            ServerState::Leader(leader) => {
+                reached_by_quorum(server, &leader.peers, last, |peer| peer.match_index)
+                    > server.commit_index
+            }
+            _ => self.follower.has_unacknowledged(last),
+        };
+        !server.disk.is_hard_state_durable() || server.log.durable_index() < last && may_advance()
     }
 
     /// Returns the position of the last log entry.

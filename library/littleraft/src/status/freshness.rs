@@ -1,11 +1,11 @@
 //! Tracks the latest time at which the applied state was up to date, for the age of stale reads.
 
-use littleraft_core::{Instant, Raft};
+use littleraft_core::{Instant, LogId, Raft};
 
 #[derive(Default)]
 pub(super) struct Freshness {
     /// The time of a contact with the cluster, before which all committed entries are applied.
-    pub(super) complete_at: Option<Instant>,
+    complete_at: Option<Instant>,
     /// An earlier contact, because a replica under load may never reach the latest one.
     pending: Option<Contact>,
 }
@@ -18,20 +18,31 @@ struct Contact {
     term: u64,
 }
 
+impl Contact {
+    fn is_applied(&self, applied: LogId) -> bool {
+        // A leader's commit index may be too low until an entry of its term is committed (Raft §8).
+        applied.index >= self.committed && applied.term >= self.term
+    }
+}
+
 impl Freshness {
+    /// Returns when the state was last up to date. The Raft loop may not know yet what is `applied`.
+    pub(super) fn complete_at(&self, applied: LogId) -> Option<Instant> {
+        let reached = self.pending.filter(|contact| contact.is_applied(applied));
+        reached.map(|contact| contact.at).or(self.complete_at)
+    }
+
     pub(super) fn update(&mut self, raft: &Raft, leader_commit: u64) {
         let committed = leader_commit.max(raft.commit_index());
         let latest = Contact { at: raft.last_contact(), committed, term: raft.term() };
-        // A leader's commit index may be too low until an entry of its term is committed (Raft §8).
-        let applied = raft.last_applied();
-        let is_applied = |contact: &Contact| {
-            applied >= contact.committed && raft.term_at(applied) >= Some(contact.term)
-        };
-        if let Some(contact) = [Some(latest), self.pending].into_iter().flatten().find(is_applied) {
-            self.complete_at = Some(contact.at);
-            self.pending = None;
-        } else {
-            self.pending.get_or_insert(latest);
+        let index = raft.last_applied();
+        let applied = raft.term_at(index).map(|term| LogId::new(index, term));
+        for contact in self.pending.take().into_iter().chain([latest]) {
+            if applied.is_some_and(|applied| contact.is_applied(applied)) {
+                (self.complete_at, self.pending) = (Some(contact.at), None);
+            } else {
+                self.pending.get_or_insert(contact);
+            }
         }
     }
 }

@@ -76,6 +76,10 @@ impl<M: RawStateMachine> Requests<M> {
         // In this order, no request overtakes a command that was proposed before it.
         let others = channels.others.take_all();
         let mut commands = channels.commands.take_all();
+        if others.is_empty() && commands.is_empty() {
+            return;
+        }
+        self.deadlines.forget_oldest();
         let now = host.monotonic();
         let default_timeout = self.default_timeout.saturating_add(self.extension);
         for command in &mut commands {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft_core::{Instant, Membership, Now, ReplicaId, Timing};
+use littleraft_core::{Instant, LogId, Membership, Now, ReplicaId, Timing};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::conditions::Condition;
@@ -42,6 +42,9 @@ struct Inner {
     /// The time of the last contact with the cluster.
     contact: Option<Instant>,
     freshness: Freshness,
+    /// The last entry of the log, and the last one that the log worker has synced.
+    last: LogId,
+    synced: Option<LogId>,
     /// The time of the last update, from which the cluster time is extrapolated.
     time: Now,
     /// The number of status updates for which the waiters' conditions have been evaluated.
@@ -92,8 +95,24 @@ impl SharedStatus {
         }
     }
 
-    pub(crate) fn set_applied(&self, index: u64) {
-        self.lock().status.applied = index;
+    /// Publishes the last applied entry, and returns whether a caller waits for a status.
+    pub(crate) fn set_applied(&self, position: LogId) -> bool {
+        self.record_progress(|inner| {
+            (inner.status.applied, inner.status.applied_term) = (position.index, position.term);
+        })
+    }
+
+    /// Publishes the last entry of a synced write, and returns whether a caller waits for a status.
+    pub(crate) fn set_synced(&self, position: Option<LogId>) -> bool {
+        self.record_progress(|inner| inner.synced = position.or(inner.synced))
+    }
+
+    /// The Raft loop evaluates the conditions, except those that are being evaluated right now.
+    fn record_progress(&self, record: impl FnOnce(&mut Inner)) -> bool {
+        let mut inner = self.lock();
+        record(&mut inner);
+        inner.updates += 1;
+        !inner.conditions.is_empty()
     }
 
     /// Publishes the size of the log.
@@ -134,7 +153,8 @@ impl SharedStatus {
     /// Returns the time since the applied state was last known to be up to date.
     pub(crate) fn age(&self) -> Option<Duration> {
         let inner = self.lock();
-        inner.since(inner.freshness.complete_at)
+        let applied = LogId::new(inner.status.applied, inner.status.applied_term);
+        inner.since(inner.freshness.complete_at(applied))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -152,6 +172,8 @@ impl Inner {
             started_at: None,
             contact: None,
             freshness: Freshness::default(),
+            last: LogId::default(),
+            synced: None,
             time: Now { monotonic: now.monotonic, cluster: to_cluster_time(now.wall) },
             updates: 0,
             conditions: Vec::new(),
@@ -178,9 +200,11 @@ impl Inner {
     /// it, because the applier may publish its progress before the Raft thread does.
     fn get(&self) -> Status {
         let applied = self.status.applied;
+        let durable =
+            if self.synced == Some(self.last) { self.last.index } else { self.status.durable };
         let mut status = Status {
             last_index: self.status.last_index.max(applied),
-            durable: self.status.durable.max(applied),
+            durable: durable.max(applied),
             committed: self.status.committed.max(applied),
             time: to_system_time(self.time.cluster + (self.host.monotonic() - self.time.monotonic)),
             since_last_contact: self.since(self.contact),
@@ -234,7 +258,7 @@ mod tests {
             Arc::new(RealHost),
             false,
         );
-        shared.set_applied(applied);
+        shared.set_applied(LogId::new(applied, 1));
         shared
     }
 

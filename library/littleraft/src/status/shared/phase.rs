@@ -78,6 +78,7 @@ impl SharedStatus {
                 ..Status::new(config.id.replica, config.timing)
             };
             inner.status.set_membership(raft.membership().clone());
+            inner.synced = None;
             inner.started_at = Some(raft.last_contact());
             inner.publish(raft, time, None);
             true

@@ -26,7 +26,9 @@ impl SharedStatus {
         inner.publish(raft, time, rejected);
         inner.freshness.update(raft, leader_commit);
         inner.status.others_form_majority = others_form_majority;
-        inner.status.moved.clone_from(moved);
+        if inner.status.moved != *moved {
+            inner.status.moved.clone_from(moved);
+        }
         drop(inner);
         self.evaluate_conditions();
     }
@@ -60,6 +62,7 @@ impl Inner {
     pub(super) fn publish(&mut self, raft: &Raft, time: Now, rejected: Option<&Rejected>) {
         self.contact = Some(raft.last_contact());
         self.time = time;
+        self.last = raft.last();
         if raft.state() != State::Leader {
             self.round_trips.clear();
         }
@@ -72,7 +75,9 @@ impl Inner {
         status.committed = raft.commit_index();
         status.is_voter = raft.is_committed_voter();
         status.is_settled = raft.settled_membership().is_some();
-        status.applied_term = raft.term_at(raft.last_applied()).unwrap_or(0);
+        if raft.last_applied() >= status.applied {
+            status.applied_term = raft.term_at(raft.last_applied()).unwrap_or(0);
+        }
         status.followers.clear();
         let round_trips = &self.round_trips;
         status.followers.extend(raft.followers().map(|follower| Follower {
