@@ -1,5 +1,7 @@
 //! The clients and the protocol of `compare`, which are the same for each Rust library.
 
+pub mod groups;
+
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, Read};
@@ -82,7 +84,8 @@ fn random_bytes(size: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn second_period(millis: u64) -> Range<Instant> {
+/// Returns the second of two periods that start now.
+pub fn second_period(millis: u64) -> Range<Instant> {
     let (start, period) = (Instant::now(), Duration::from_millis(millis));
     start + period..start + 2 * period
 }

@@ -10,14 +10,13 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::State;
 use littleraft::{Context, Replica};
 use littleraft_groups::Groups;
+use littleraft_peers::groups::{COMMAND, load};
+use littleraft_peers::{Client, second_period};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use crate::slow_disk::SlowDisk;
-use crate::{BACKOFF, Host, Result, serve};
+use crate::{Host, Result, serve};
 
-const COMMAND: &[u8] = &[0; 128];
 const FLOOD_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Counts its commands. The first byte of a command is the time that it takes, in milliseconds.
@@ -65,11 +64,12 @@ pub async fn run(host: &Host, sync_delay: Duration) -> Result<()> {
             Ok(Value::Null)
         }
         ("leaders", []) => {
-            let leads = |replica: Replica<_>| replica.status().state == State::Leader;
+            let leads = |replica| Group(replica).is_leader();
             Ok((0..host.groups).filter(|group| groups.get(*group).is_ok_and(leads)).collect())
         }
         ("load", [millis, targets @ ..]) => {
-            Ok(json!(load(&groups, targets, second_period(*millis)).await?))
+            let clients = targets.iter().map(|group| Ok(Group(groups.get(*group)?)));
+            Ok(json!(load(clients.collect::<Result<_>>()?, second_period(*millis)).await))
         }
         ("flood", &[millis, group, burst, size, apply_millis]) => {
             let (replica, measured) = (groups.get(group)?, second_period(millis));
@@ -86,34 +86,20 @@ pub async fn run(host: &Host, sync_delay: Duration) -> Result<()> {
     .await
 }
 
-fn second_period(millis: u64) -> Range<Instant> {
-    let (start, period) = (Instant::now(), Duration::from_millis(millis));
-    start + period..start + 2 * period
-}
+#[derive(Clone)]
+struct Group(Replica<Counter>);
 
-/// Runs one client for each of the `targets`, and returns their total.
-async fn load(groups: &Groups<Counter>, targets: &[u64], measured: Range<Instant>) -> Result<u64> {
-    let mut clients = JoinSet::new();
-    for &group in targets {
-        clients.spawn(client(groups.get(group)?, measured.clone()));
+impl Client for Group {
+    fn is_leader(&self) -> bool {
+        self.0.status().state == State::Leader
     }
-    Ok(clients.join_all().await.into_iter().sum())
-}
 
-/// Returns the number of writes that succeed during the `measured` period.
-async fn client(replica: Replica<Counter>, measured: Range<Instant>) -> u64 {
-    let mut writes = 0;
-    while Instant::now() < measured.end {
-        if replica.propose(Bytes::copy_from_slice(COMMAND)).await.is_err() {
-            sleep(BACKOFF).await;
-        } else if measured.contains(&Instant::now()) {
-            writes += 1;
-        }
+    async fn write(&self, command: Vec<u8>) -> bool {
+        self.0.propose(command.into()).await.is_ok()
     }
-    writes
 }
 
-/// Like [`client`], but proposes `burst` commands at a time.
+/// Proposes `burst` commands at a time, and counts those that succeed in the `measured` period.
 fn flood(replica: &Replica<Counter>, command: &[u8], burst: u64, measured: Range<Instant>) -> u64 {
     let mut writes = 0;
     while Instant::now() < measured.end {

@@ -6,20 +6,18 @@ mod slow_disk;
 mod tenants;
 
 use std::path::PathBuf;
+use std::thread;
 use std::time::Duration;
-use std::{io, thread};
 
 use clap::{Args, Parser};
 use futures::future::join_all;
 use littleraft::raw::RawStateMachine;
 use littleraft_groups::{Groups, Options};
-use serde_json::Value;
+use littleraft_peers::groups::{BACKOFF, serve};
 use tokio::time::sleep;
 
 /// The number of threads that create groups, each of which waits for the disk.
 const STARTING_THREADS: usize = 16;
-/// The pause after a failed request.
-const BACKOFF: Duration = Duration::from_millis(20);
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -107,15 +105,4 @@ fn start_each(groups: &[u64], start: impl Fn(u64) -> Result<()> + Sync) -> Resul
             .collect();
         threads.into_iter().try_for_each(|thread| thread.join().expect("thread should not panic"))
     })
-}
-
-/// Responds to the requests on the standard input, each of which is a name followed by numbers.
-async fn serve(mut respond: impl AsyncFnMut(&str, &[u64]) -> Result<Value>) -> Result<()> {
-    for line in io::stdin().lines() {
-        let line = line?;
-        let (name, numbers) = line.split_once(' ').unwrap_or((&line, ""));
-        let numbers = numbers.split_whitespace().map(|word| Ok(word.parse()?));
-        println!("{}", respond(name, &numbers.collect::<Result<Vec<_>>>()?).await?);
-    }
-    Ok(())
 }

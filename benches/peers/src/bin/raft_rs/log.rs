@@ -2,6 +2,8 @@
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender};
+use std::thread;
+use std::time::Duration;
 
 use littleraft_peers::Outcome;
 use raft::prelude::{Entry, HardState, Message};
@@ -10,10 +12,9 @@ use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize};
 use crate::Event;
 use crate::network::Outbox;
 
-const GROUP: u64 = 1;
-
 /// The persistent part of a `Ready`.
 pub struct Write {
+    pub group: usize,
     pub number: u64,
     pub entries: Vec<Entry>,
     pub state: Option<HardState>,
@@ -33,7 +34,8 @@ impl MessageExt for Entries {
 
 pub fn write(
     dir: &Path,
-    queued: Receiver<Write>,
+    sync_delay: Duration,
+    queued: Receiver<Vec<Write>>,
     events: Sender<Event>,
     mut outbox: Outbox,
 ) -> Outcome {
@@ -45,20 +47,22 @@ pub fn write(
     })?;
     let mut batch = LogBatch::default();
     while let Ok(first) = queued.recv() {
-        let mut number = 0;
-        for write in [first].into_iter().chain(queued.try_iter()) {
-            batch.add_entries::<Entries>(GROUP, &write.entries)?;
+        let mut numbers = Vec::new();
+        for write in [first].into_iter().chain(queued.try_iter()).flatten() {
+            let region = write.group as u64 + 1;
+            batch.add_entries::<Entries>(region, &write.entries)?;
             if let Some(state) = &write.state {
-                batch.put_message(GROUP, b"state".to_vec(), state)?;
+                batch.put_message(region, b"state".to_vec(), state)?;
             }
-            outbox.push(write.replies)?;
-            number = write.number;
+            outbox.push(write.group, write.replies)?;
+            numbers.push((write.group, write.number));
         }
         if !batch.is_empty() {
+            thread::sleep(sync_delay);
             engine.write(&mut batch, true)?;
         }
         outbox.flush();
-        events.send(Event::Persisted(number))?;
+        events.send(Event::Persisted(numbers))?;
     }
     Ok(())
 }

@@ -1,45 +1,87 @@
-//! One replica of a counter on raft-rs and raft-engine, the stack of TiKV.
+//! Replicas of counters on raft-rs and raft-engine, the stack of TiKV.
 //!
-//! One thread steps the node and applies the entries, and another one writes the log. There are no
-//! snapshots and no backpressure, so this is an upper bound for a real service.
+//! One thread steps all nodes and applies the entries, and another one writes their shared log.
+//! There are no snapshots and no backpressure, so this is an upper bound for a real service.
 
 mod log;
 mod network;
 mod node;
+mod nodes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
 use std::{process, thread};
 
 use clap::Parser;
-use littleraft_peers::{Arguments, Client, Outcome, serve};
+use littleraft_peers::groups::{self, load};
+use littleraft_peers::{Arguments, Client, Outcome, second_period, serve};
 use raft::prelude::Message;
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use self::network::Outbox;
-use self::node::Node;
+use self::nodes::Nodes;
 
-/// An input of the Raft thread.
+#[derive(Parser)]
+enum Mode {
+    /// Runs one group, for `compare`.
+    Single(Arguments),
+    /// Runs many groups, for `compare-groups`.
+    Groups {
+        /// The time that is added to each sync.
+        sync_delay_millis: u64,
+        groups: usize,
+        #[command(flatten)]
+        host: Arguments,
+    },
+}
+
+/// An input of the Raft thread. Each part names its group.
 enum Event {
-    Messages(Vec<Message>),
-    Propose(Vec<u8>, oneshot::Sender<()>),
-    /// The `Ready` with this number is durable.
-    Persisted(u64),
+    Messages(Vec<(usize, Message)>),
+    Propose(usize, Vec<u8>, oneshot::Sender<()>),
+    /// The `Ready` with each of these numbers is durable.
+    Persisted(Vec<(usize, u64)>),
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Outcome {
-    let Arguments { id, dir, addresses } = Arguments::parse();
+    match Mode::parse() {
+        Mode::Single(host) => serve(start(host, 1, Duration::ZERO)?.remove(0)).await,
+        Mode::Groups { sync_delay_millis, groups, host } => {
+            serve_groups(&start(host, groups, Duration::from_millis(sync_delay_millis))?).await
+        }
+    }
+}
+
+fn start(host: Arguments, groups: usize, sync_delay: Duration) -> Outcome<Vec<Handle>> {
+    let Arguments { id, dir, addresses } = host;
     let (events, received) = channel();
     let (writes, queued) = channel();
     network::listen(&addresses[id as usize - 1], events.clone())?;
     let outbox = Outbox::new(addresses);
-    let handle = Handle { events: events.clone(), is_leader: Arc::default() };
-    let node = Node::new(id, writes, outbox.clone(), handle.is_leader.clone())?;
-    spawn(move || log::write(&dir, queued, events, outbox));
-    spawn(move || node.run(received));
-    serve(handle).await
+    let handle = |group| Handle { group, events: events.clone(), is_leader: Arc::default() };
+    let handles: Vec<_> = (0..groups).map(handle).collect();
+    let nodes = Nodes::new(id, &handles, writes, outbox.clone())?;
+    spawn(move || log::write(&dir, sync_delay, queued, events, outbox));
+    spawn(move || nodes.run(received));
+    Ok(handles)
+}
+
+async fn serve_groups(handles: &[Handle]) -> Outcome {
+    groups::serve(async |name, numbers| match (name, numbers) {
+        // The driver forwards no command, so `compare-groups` only waits for the leaders.
+        ("write", []) => Ok(Value::Null),
+        ("leaders", []) => Ok((0..handles.len()).filter(|at| handles[*at].is_leader()).collect()),
+        ("load", [millis, targets @ ..]) => {
+            let clients = targets.iter().map(|group| handles[*group as usize].clone());
+            Ok(json!(load(clients.collect(), second_period(*millis)).await))
+        }
+        _ => Err(format!("invalid request: {name} {numbers:?}").into()),
+    })
+    .await
 }
 
 fn spawn(work: impl FnOnce() -> Outcome + Send + 'static) {
@@ -53,6 +95,7 @@ fn spawn(work: impl FnOnce() -> Outcome + Send + 'static) {
 
 #[derive(Clone)]
 struct Handle {
+    group: usize,
     events: Sender<Event>,
     is_leader: Arc<AtomicBool>,
 }
@@ -64,6 +107,7 @@ impl Client for Handle {
 
     async fn write(&self, command: Vec<u8>) -> bool {
         let (caller, response) = oneshot::channel();
-        self.events.send(Event::Propose(command, caller)).is_ok() && response.await.is_ok()
+        let sent = self.events.send(Event::Propose(self.group, command, caller));
+        sent.is_ok() && response.await.is_ok()
     }
 }

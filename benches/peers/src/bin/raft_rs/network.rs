@@ -1,4 +1,4 @@
-//! Messages over blocking TCP connections, each prefixed with its length.
+//! Messages over blocking TCP connections, each prefixed with its group and its length.
 
 use std::io::{BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -29,9 +29,10 @@ impl Outbox {
         Self(addresses.into_iter().map(link).collect())
     }
 
-    pub fn push(&mut self, messages: Vec<Message>) -> Outcome {
+    pub fn push(&mut self, group: usize, messages: Vec<Message>) -> Outcome {
         for message in messages {
             let buffer = &mut self.0[message.to as usize - 1].buffer;
+            buffer.extend((group as u32).to_le_bytes());
             buffer.extend(message.compute_size().to_le_bytes());
             message.write_to_vec(buffer)?;
         }
@@ -74,11 +75,12 @@ fn read(stream: TcpStream, events: Sender<Event>) -> Outcome {
     let mut stream = BufReader::with_capacity(256 << 10, stream);
     let (mut batch, mut body) = (Vec::new(), Vec::new());
     loop {
-        let mut length = [0; 4];
-        stream.read_exact(&mut length)?;
-        body.resize(u32::from_le_bytes(length) as usize, 0);
+        let mut header = [[0; 4]; 2];
+        stream.read_exact(header.as_flattened_mut())?;
+        let [group, length] = header.map(|number| u32::from_le_bytes(number) as usize);
+        body.resize(length, 0);
         stream.read_exact(&mut body)?;
-        batch.push(Message::parse_from_bytes(&body)?);
+        batch.push((group, Message::parse_from_bytes(&body)?));
         if stream.buffer().is_empty() || batch.len() > 1024 {
             events.send(Event::Messages(mem::take(&mut batch)))?;
         }

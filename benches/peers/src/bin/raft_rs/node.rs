@@ -1,10 +1,8 @@
-//! The Raft thread, which also answers the callers.
+//! The node of one group, which also answers the callers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::mpsc::{Receiver, Sender};
-use std::time::{Duration, Instant};
 
 use littleraft_peers::Outcome;
 use raft::StateRole;
@@ -12,33 +10,25 @@ use raft::prelude::{Config, Entry, Message, MessageType, RawNode};
 use raft::storage::MemStorage;
 use tokio::sync::oneshot;
 
-use crate::Event;
+use crate::Handle;
 use crate::log::Write;
 use crate::network::Outbox;
 
-const TICK: Duration = Duration::from_millis(100);
-
 pub struct Node {
+    group: usize,
     node: RawNode<MemStorage>,
     proposed: Vec<(Vec<u8>, oneshot::Sender<()>)>,
     /// The callers of the appended commands, with their indexes.
     callers: VecDeque<(u64, oneshot::Sender<()>)>,
-    log: Sender<Write>,
-    outbox: Outbox,
     is_leader: Arc<AtomicBool>,
 }
 
 impl Node {
-    pub fn new(
-        id: u64,
-        log: Sender<Write>,
-        outbox: Outbox,
-        is_leader: Arc<AtomicBool>,
-    ) -> Outcome<Self> {
+    pub fn new(id: u64, handle: &Handle) -> Outcome<Self> {
         let config = Config {
             id,
-            election_tick: 10,
-            heartbeat_tick: 2,
+            election_tick: 50,
+            heartbeat_tick: 10,
             max_size_per_msg: 1 << 20,
             max_inflight_msgs: 256,
             batch_append: true,
@@ -49,39 +39,32 @@ impl Node {
         };
         let storage = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
         let node = RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!()))?;
-        Ok(Self { node, proposed: Vec::new(), callers: VecDeque::new(), log, outbox, is_leader })
+        let (group, is_leader) = (handle.group, handle.is_leader.clone());
+        Ok(Self { group, node, proposed: Vec::new(), callers: VecDeque::new(), is_leader })
     }
 
-    pub fn run(mut self, events: Receiver<Event>) -> Outcome {
-        let mut next_tick = Instant::now();
-        loop {
-            let first = events.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
-            for event in first.into_iter().chain(events.try_iter().take(4096)) {
-                self.handle(event)?;
-            }
-            if Instant::now() >= next_tick {
-                next_tick = Instant::now() + TICK;
-                self.tick()?;
-            }
-            self.propose()?;
-            if self.node.has_ready() {
-                self.handle_ready()?;
-            }
-        }
+    pub fn step(&mut self, message: Message) -> raft::Result<()> {
+        self.node.step(message)
     }
 
-    fn handle(&mut self, event: Event) -> raft::Result<()> {
-        match event {
-            Event::Messages(all) => all.into_iter().try_for_each(|one| self.node.step(one))?,
-            Event::Propose(command, caller) => self.proposed.push((command, caller)),
-            Event::Persisted(number) => self.node.on_persist_ready(number),
-        }
-        Ok(())
+    pub fn queue(&mut self, command: Vec<u8>, caller: oneshot::Sender<()>) {
+        self.proposed.push((command, caller));
+    }
+
+    pub fn record_persisted(&mut self, number: u64) {
+        self.node.on_persist_ready(number);
     }
 
     /// Also frees the entries that no replica needs.
-    fn tick(&mut self) -> raft::Result<()> {
+    pub fn tick(&mut self) -> raft::Result<()> {
         self.node.tick();
+        // The hosts take turns, so that the leaders are spread evenly.
+        let raft = &self.node.raft;
+        if raft.leader_id == 0 && raft.election_elapsed >= 5 && self.group as u64 % 3 + 1 == raft.id
+        {
+            self.node.raft.election_elapsed = 0;
+            self.node.campaign()?;
+        }
         let raft = &self.node.raft;
         let mut needed = raft.raft_log.applied.min(raft.raft_log.persisted);
         if raft.state == StateRole::Leader {
@@ -111,9 +94,14 @@ impl Node {
         raft.step(message)
     }
 
-    fn handle_ready(&mut self) -> Outcome {
+    /// Sends the messages and answers the callers, and returns what must be persisted.
+    pub fn advance(&mut self, outbox: &mut Outbox) -> Outcome<Option<Write>> {
+        self.propose()?;
+        if !self.node.has_ready() {
+            return Ok(None);
+        }
         let mut ready = self.node.ready();
-        self.outbox.push(ready.take_messages())?;
+        outbox.push(self.group, ready.take_messages())?;
         let applied = ready.take_committed_entries().last().map(|entry| entry.index);
         let count = self.callers.partition_point(|(index, _)| Some(*index) <= applied);
         for (_, caller) in self.callers.drain(..count) {
@@ -121,17 +109,15 @@ impl Node {
         }
         let entries = ready.take_entries();
         self.node.store().wl().append(&entries)?;
-        self.outbox.flush();
         // A change of the commit index alone need not be written.
         let state = if ready.must_sync() { ready.hs().cloned() } else { None };
         let replies = ready.take_persisted_messages();
-        if ready.must_sync() || !replies.is_empty() {
-            self.log.send(Write { number: ready.number(), entries, state, replies })?;
-        }
+        let is_needed = ready.must_sync() || !replies.is_empty();
+        let write = Write { group: self.group, number: ready.number(), entries, state, replies };
         self.node.advance_append_async(ready);
         if let Some(applied) = applied {
             self.node.advance_apply_to(applied);
         }
-        Ok(())
+        Ok(is_needed.then_some(write))
     }
 }
