@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::{GroupSettings, SharedLimits};
+use littleraft::internal::{GroupListener, GroupSettings, SharedLimits};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
@@ -31,6 +31,8 @@ pub(crate) struct Replicas<M: RawStateMachine> {
     pub(crate) node: Arc<Node<M>>,
     pub(crate) directory: Directory,
     pub(crate) listeners: Listeners,
+    /// Passes the events of all groups to the leaders and to those listeners.
+    observer: Arc<dyn Fn(u64, &Event) + Send + Sync>,
     limits: Arc<SharedLimits>,
     platform: Platform,
     start: Start<M>,
@@ -48,11 +50,18 @@ impl<M: RawStateMachine> Replicas<M> {
         platform: Platform,
         start: Start<M>,
     ) -> Self {
+        let listeners = Listeners::default();
+        let (leaders, observed) = (node.leaders.clone(), listeners.clone());
+        let observer = Arc::new(move |group, event: &Event| {
+            leaders.observe(group, event);
+            observed.read().iter().for_each(|listener| listener(group, event));
+        });
         Self {
             options: options.clone(),
             node,
             directory,
-            listeners: Listeners::default(),
+            listeners,
+            observer,
             limits: limits::shared_limits(options),
             platform,
             start,
@@ -282,15 +291,11 @@ impl<M: RawStateMachine> Replicas<M> {
             limits: self.limits.clone(),
             tuning: limits::tuning(),
             data_dir: self.directory.data_dir(group),
+            listener: GroupListener { group, listener: self.observer.clone() },
             disk: self.platform.disk.clone(),
             journal: self.node.journal.running(),
         };
-        let leaders = self.node.leaders.clone();
-        let listeners = self.listeners.clone();
-        builder.group(settings).timing(limits::TIMING).observer(move |event| {
-            leaders.observe(group, event);
-            listeners.read().iter().for_each(|listener| listener(group, event));
-        })
+        builder.group(settings).timing(limits::TIMING)
     }
 }
 

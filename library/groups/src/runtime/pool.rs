@@ -135,27 +135,29 @@ impl Pool {
     }
 
     fn push(self: &Arc<Self>, task: Runnable) {
-        let mut state = self.state.lock();
-        state.queue.push_back(task);
+        self.state.lock().queue.push_back(task);
         if !self.is_current() && !defer(self) {
-            self.wake_one(&mut state);
+            self.wake(1);
         }
     }
 
-    /// Wakes the threads for a number of new `tasks`.
+    /// Wakes the threads for a number of new `tasks`. Any threads beyond the pool's size exist only
+    /// to replace blocked ones, so the watchdog wakes those.
     pub(super) fn wake(self: &Arc<Self>, tasks: usize) {
-        let mut state = self.state.lock();
-        for _ in 0..tasks.min(state.queue.len()).min(state.threads.max(self.size) + 1) {
-            self.wake_one(&mut state);
+        let mut unassigned = tasks;
+        while unassigned > tasks.saturating_sub(self.size) && self.wake_one() {
+            unassigned -= 1;
+        }
+        if unassigned > 0 {
+            self.has_backlog.notify_one();
         }
     }
 
-    fn wake_one(self: &Arc<Self>, state: &mut State) {
-        if self.has_task.notify_one() {
-            return;
-        }
-        if state.threads >= self.size || self.add_thread(state).is_err() {
-            self.has_backlog.notify_one();
+    /// Returns whether a thread was idle, or could be added.
+    fn wake_one(self: &Arc<Self>) -> bool {
+        self.has_task.notify_one() || {
+            let mut state = self.state.lock();
+            state.threads < self.size && self.add_thread(&mut state).is_ok()
         }
     }
 
@@ -202,6 +204,7 @@ impl Pool {
             MutexGuard::unlocked(&mut state, || thread::sleep(delay));
             if has_waited
                 && state.needs_thread(state.polls - polls)
+                && !self.has_task.notify_one()
                 && let Err(error) = self.add_thread(&mut state)
             {
                 tracing::debug!(%error, "cannot add a thread");

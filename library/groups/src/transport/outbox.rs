@@ -18,6 +18,8 @@ use crate::departure::Notice;
 
 /// The size above which a frame takes no further message.
 pub(super) const FRAME_BYTES: usize = 64 << 10;
+/// The initial capacity of a frame, which the allocator still serves from its thread's cache.
+const FIRST_BYTES: usize = 1000;
 
 /// The unsent frames for each address and class, in order.
 pub(super) type Frames = BTreeMap<String, BTreeMap<MessageClass, Vec<BytesMut>>>;
@@ -85,7 +87,7 @@ impl State {
         self.sender.take().into_iter().for_each(Waker::wake);
         let frames = entry(&mut self.frames, address).entry(class).or_default();
         if frames.last().is_none_or(|frame| frame.len() > FRAME_BYTES) {
-            frames.push(BytesMut::new());
+            frames.push(BytesMut::with_capacity(FIRST_BYTES));
         }
         frames.last_mut().expect("frame should exist")
     }

@@ -14,7 +14,7 @@ use super::sender::RequestSender;
 use super::submission::Submission;
 use crate::config::Config;
 use crate::error::Unavailable;
-use crate::runtime::channel::{Receiver, Sender};
+use crate::runtime::channel::{Batch, Receiver, Sender};
 use crate::runtime::host::Host;
 use crate::runtime::pending::Ticket;
 use crate::runtime::shared_limits::Budget;
@@ -31,7 +31,7 @@ pub(crate) struct Requests<M: RawStateMachine> {
     pub(crate) sender: Arc<RequestSender<M>>,
     channels: Option<Receivers<M>>,
     /// The requests that have been [received](Self::receive), in order.
-    pub(crate) commands: Vec<Submission<M::Response>>,
+    pub(crate) commands: Batch<Submission<M::Response>>,
     pub(crate) others: Vec<(Option<Expiry>, Request<M>)>,
     /// The watches and stale reads of a joining replica, which the applier takes when it starts.
     pub(crate) watches: Vec<Watch<M>>,
@@ -48,7 +48,7 @@ impl<M: RawStateMachine> Requests<M> {
         Self {
             sender: Arc::new(RequestSender::new(config, budget, senders)),
             channels: Some(receivers),
-            commands: Vec::new(),
+            commands: Batch::new(),
             others: Vec::new(),
             watches: Vec::new(),
             early_reads: Vec::new(),

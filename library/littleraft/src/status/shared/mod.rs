@@ -254,7 +254,7 @@ mod tests {
         let shared = SharedStatus::new(
             id,
             Timing::default(),
-            Observer::new(id, Vec::new()),
+            Observer::new(id, None, Vec::new()),
             Arc::new(RealHost),
             false,
         );
