@@ -129,8 +129,10 @@ impl Round {
                 if is_leaving { own.leaders } else { (difference + random() % hosts) / hosts };
             (peer.id, Target { leaders: peer.report.leaders, quota })
         };
-        let is_suitable =
-            |peer: &&PeerStatus| own.is_draining || !is_slow(peer.report.max_latency, fastest);
+        let is_suitable = |PeerStatus { report, .. }: &&PeerStatus| {
+            own.is_draining
+                || !is_slow(report.sustained_latency.unwrap_or(report.max_latency), fastest)
+        };
         let targets = available().filter(is_suitable).map(target).collect();
         let mut round = Self { own, is_leaving, targets };
         round.remove_full_targets();

@@ -12,9 +12,11 @@ use crate::transport::PeerStatus;
 
 /// The number of samples in which a host must be slow in order to lose its leaders.
 const MIN_SAMPLES: usize = 10;
-/// The number of samples for which a slow host receives no leaders, because it may be slow only
+/// The number of samples for which such a host receives no leaders, because it may be slow only
 /// while it leads.
 const MAX_SAMPLES: usize = 30;
+/// The number of samples that outweigh an outlier.
+const RECENT_SAMPLES: usize = 3;
 /// A smaller difference between two hosts is ignored.
 const MARGIN: Duration = Duration::from_millis(20);
 
@@ -23,9 +25,9 @@ pub(super) struct Latency {
     /// Newest first.
     samples: VecDeque<Duration>,
     fastest_sync: Option<Duration>,
-    /// The last sampled sync, which also counts for the next samples, because a slow disk may
-    /// complete none in between.
-    sync: Duration,
+    /// The last sampled syncs, newest first. The fastest of them counts for a sample without a sync,
+    /// because a slow disk may complete none in between.
+    syncs: [Duration; RECENT_SAMPLES],
     samples_without_sync: usize,
 }
 
@@ -41,14 +43,32 @@ impl Latency {
         let Some(&median) = round_trips.get(round_trips.len().saturating_sub(1) / 2) else {
             return;
         };
-        self.samples_without_sync += 1;
-        if let Some(sync) = self.fastest_sync.take() {
-            self.sync = sync;
-            self.samples_without_sync = 0;
-        }
-        let sync = if self.samples_without_sync < MIN_SAMPLES { self.sync } else { Duration::ZERO };
+        let sync = self.sample_sync();
         self.samples.push_front(sync.saturating_add(median));
-        self.samples.truncate(MAX_SAMPLES);
+        self.samples.truncate(MAX_SAMPLES + MIN_SAMPLES);
+    }
+
+    fn sample_sync(&mut self) -> Duration {
+        if let Some(sync) = self.fastest_sync.take() {
+            self.syncs.rotate_right(1);
+            self.syncs[0] = sync;
+            self.samples_without_sync = 0;
+            return sync;
+        }
+        self.samples_without_sync += 1;
+        if self.samples_without_sync >= MIN_SAMPLES {
+            return Duration::ZERO;
+        }
+        self.syncs.into_iter().min().unwrap_or_default()
+    }
+
+    /// Returns the latency by which this host is judged as the target of a transfer: the current one,
+    /// or a higher one that has lasted. A burst, such as the start of all groups, does not count.
+    pub(super) fn sustained(&self) -> Duration {
+        let samples = Vec::from(self.samples.clone());
+        let lasting = samples.windows(MIN_SAMPLES).filter_map(|window| window.iter().min());
+        let current = samples.iter().take(RECENT_SAMPLES).min();
+        lasting.chain(current).max().copied().unwrap_or(Duration::MAX)
     }
 
     pub(super) fn min(&self) -> Duration {
@@ -59,7 +79,7 @@ impl Latency {
     /// Returns the second highest sample, so that a single pause does not count. A host with too
     /// few samples must not appear to be the fastest.
     pub(super) fn max(&self) -> Duration {
-        let mut samples = Vec::from(self.samples.clone());
+        let mut samples: Vec<_> = self.samples.iter().take(MAX_SAMPLES).copied().collect();
         samples.sort_unstable();
         samples.iter().nth_back(1).copied().unwrap_or(Duration::MAX)
     }

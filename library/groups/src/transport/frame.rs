@@ -59,6 +59,9 @@ pub(crate) struct Report {
     /// The hosts whose heartbeats it misses.
     #[n(6)]
     pub(crate) unreachable: Option<Vec<u64>>,
+    /// Its latency without short peaks.
+    #[n(7)]
+    pub(crate) sustained_latency: Option<Duration>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -167,6 +170,7 @@ mod tests {
             admin_port: Some(8),
             version: None,
             unreachable: None,
+            sustained_latency: None,
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };

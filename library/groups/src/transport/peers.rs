@@ -229,6 +229,7 @@ mod tests {
             admin_port: None,
             version: None,
             unreachable: None,
+            sustained_latency: None,
         },
     };
 

@@ -126,6 +126,32 @@ async fn host_with_a_slow_network_leads_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn host_that_was_slow_for_a_moment_receives_and_keeps_leaders() {
+    let test = test(6).production_retention();
+    test.run(async |cluster| {
+        cluster.groups(1).drain().await.unwrap();
+        write_for_seconds(&cluster, 5).await;
+        cluster.slow_down(1, Work::Sync, SECOND / 10);
+        write_for_seconds(&cluster, 2).await;
+        cluster.heal();
+        write_for_seconds(&cluster, 1).await;
+        cluster.groups(1).resume();
+        await_leaders(&cluster, 5 * SECOND, &[2, 2, 2]).await;
+
+        // The last sync before an idle time is slow.
+        sleep(2 * SECOND).await;
+        cluster.slow_down(1, Work::Sync, SECOND / 10);
+        write_all(&cluster, 2, "x").await;
+        sleep(SECOND).await;
+        cluster.heal();
+        let before = terms(&cluster, 2);
+        sleep(30 * SECOND).await;
+        assert_eq!(terms(&cluster, 2), before);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn host_with_a_hung_disk_disturbs_only_one_round_of_groups() {
     let test = test(6);
     test.run(async |cluster| {
