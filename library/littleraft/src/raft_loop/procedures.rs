@@ -33,12 +33,12 @@ impl Procedures {
 
     /// Polls the procedures that are new or have been woken.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) {
-        if !mem::take(&mut self.has_new) && !self.signal.is_woken.load(Ordering::SeqCst) {
+        // In this order, a wakeup either finds the task's waker, or its flag is seen here.
+        self.signal.task.register(context.waker());
+        let is_woken = self.signal.is_woken.swap(false, Ordering::SeqCst);
+        if !mem::take(&mut self.has_new) && !is_woken {
             return;
         }
-        // In this order, a wakeup that takes the task's waker also leaves the flag set.
-        self.signal.is_woken.store(false, Ordering::SeqCst);
-        self.signal.task.register(context.waker());
         let waker = Waker::from(self.signal.clone());
         let context = &mut Context::from_waker(&waker);
         while self.futures.poll_next_unpin(context) == Poll::Ready(Some(())) {}
