@@ -217,12 +217,11 @@ impl<M: RawStateMachine> Replicas<M> {
         {
             self.record(group, departure)?;
         }
-        // This also completes a directory that a restore is about to move aside.
-        self.node.journal.release(group)?;
         if self.directory.is_restored(group)? {
             self.end_for_restore(group)?;
             self.directory.install_restored(group)?;
         }
+        self.node.journal.release(group)?;
         Ok(link)
     }
 
@@ -247,6 +246,7 @@ impl<M: RawStateMachine> Replicas<M> {
         departure.addresses.sort_unstable();
         departure.addresses.dedup();
         self.directory.remove(group, &departure)?;
+        self.node.journal.discard(group);
         self.node.forget(group);
         self.awaited.lock().remove(&group);
         if departure.end.is_some() {

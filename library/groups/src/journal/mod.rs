@@ -4,8 +4,11 @@
 //! `replay.rs` makes the data directories independent of it.
 
 mod replay;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -62,6 +65,14 @@ impl HostJournal {
         released.map_err(|error| Error::log("complete", &dir, error))
     }
 
+    /// Records that the directory of a group has been removed, so that its unwritten batches cannot
+    /// prevent a trim.
+    pub(crate) fn discard(&self, group: u64) {
+        if let Some(journal) = &self.running {
+            journal.discard(&self.directory.data_dir(group));
+        }
+    }
+
     /// Leaves only ordinary data directories, even if a group has failed. No group may be running.
     pub(crate) fn stop(&self) {
         if let Some(journal) = &self.running {
@@ -94,19 +105,20 @@ fn create(
 async fn write(journal: Arc<Journal>, host: Arc<dyn Host>) {
     while journal.ready().await {
         host.take_time_for(Work::Sync).await;
-        close_on_failure(&journal, journal.append());
+        let appended = journal.append();
         // The wakeups of the logs take effect at the end of this poll.
         yield_now().await;
+        close_on_failure(&journal, appended);
     }
 }
 
 async fn maintain(journal: Arc<Journal>, host: Arc<dyn Host>) {
     // A trim takes an fsync for each log, so it must not delay the journal's own checkpoints.
-    let trims = Arc::new(());
+    let is_trimming = Arc::new(AtomicBool::new(false));
     while !journal.is_closed() {
         close_on_failure(&journal, journal.maintain());
-        if journal.is_trim_due() && Arc::strong_count(&trims) == 1 {
-            let task = trim(journal.clone(), host.clone(), trims.clone());
+        if journal.is_trim_due() && !is_trimming.swap(true, Ordering::Relaxed) {
+            let task = trim(journal.clone(), host.clone(), is_trimming.clone());
             // This fails only if the host has stopped.
             drop(host.spawn_worker(TaskKind::Maintenance, task.boxed()));
         }
@@ -114,11 +126,12 @@ async fn maintain(journal: Arc<Journal>, host: Arc<dyn Host>) {
     }
 }
 
-async fn trim(journal: Arc<Journal>, host: Arc<dyn Host>, _running: Arc<()>) {
+async fn trim(journal: Arc<Journal>, host: Arc<dyn Host>, is_trimming: Arc<AtomicBool>) {
     if let Err(error) = journal.trim() {
         tracing::warn!(%error, "the journal keeps its copies");
         host.sleep_until(host.monotonic() + TRIM_BACKOFF).await;
     }
+    is_trimming.store(false, Ordering::Relaxed);
 }
 
 /// A failed write or fsync is never retried, because the page cache cannot be trusted.

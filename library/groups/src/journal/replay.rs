@@ -35,7 +35,10 @@ pub(super) fn replay(directory: &Directory, host: &dyn Host) -> Result<(), Error
             );
             return Ok(());
         }
-        Err(error) => return Err(Error::log("read", &dir, error)),
+        Err(error) => {
+            tracing::error!("if the journal stays unreadable, move it aside to repair its groups");
+            return Err(Error::log("read", &dir, error));
+        }
     };
     for_each(&logs, host, |dir| {
         let replayed = MarkedLog::open(&**disk, dir)

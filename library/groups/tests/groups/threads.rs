@@ -1,5 +1,6 @@
 //! Hosts with real threads, sockets and files.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -8,8 +9,8 @@ use std::sync::{Arc, LazyLock};
 use littleraft::config::Tls;
 use littleraft::{Context, Replica, StateMachine};
 use littleraft_groups::{Error, Groups, Options};
-use littleraft_test_support::{Authority, Watchdog, eventually, free_address, until};
-use parking_lot::RwLock;
+use littleraft_test_support::{Authority, FaultyDisk, Watchdog, eventually, free_address, until};
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -167,6 +168,35 @@ fn invalid_options_are_rejected() {
     ] {
         assert!(matches!(start(options), Err(Error::Options(_))));
     }
+}
+
+#[test]
+fn raft_threads_never_write_to_the_disk() {
+    let hosts = Hosts::new(3);
+    let writers = Arc::new(Mutex::new(BTreeSet::new()));
+    let all = [1, 2, 3].map(|id| {
+        let (disk, writers) = (FaultyDisk::in_memory(), writers.clone());
+        disk.before_append(move |_| {
+            writers.lock().extend(std::thread::current().name().map(String::from));
+            Ok(())
+        });
+        let start = |_, builder: littleraft::Builder<Journal>| builder.start(Journal::default);
+        let groups =
+            Groups::start_with_disk(hosts.options(id), Some(Arc::new(disk)), start).unwrap();
+        groups.create(0, hosts.members.clone()).unwrap();
+        groups
+    });
+    until("an append to the journal", || {
+        write(&all[0], 0, "small");
+        writers.lock().contains("groups-journal")
+    });
+    for command in [&"large".repeat(8 << 10), "small"] {
+        write(&all[0], 0, command);
+    }
+    for groups in all {
+        groups.stop().wait().unwrap();
+    }
+    assert!(!writers.lock().contains("groups-raft"), "{writers:?}");
 }
 
 /// Blocks the commands of [`Gated`] while it is locked.

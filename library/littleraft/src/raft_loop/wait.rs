@@ -22,8 +22,8 @@ const YIELD_STEPS: u32 = 16;
 /// What ends a wait, apart from messages, urgent reports and requests other than commands.
 struct Interest {
     deadline: Option<Instant>,
-    in_progress: bool,
-    in_commands: bool,
+    wants_progress: bool,
+    wants_commands: bool,
 }
 
 impl<M: RawStateMachine> RaftLoop<'_, M> {
@@ -37,11 +37,11 @@ impl<M: RawStateMachine> RaftLoop<'_, M> {
         let interest = core.read(|core| self.interest(core));
         poll_fn(|context| {
             self.procedures.poll(context);
-            let wants_progress = interest.in_progress || self.core.is_awaited();
+            let wants_progress = interest.wants_progress || self.core.is_awaited();
             if self.core.has_outputs()
                 || self.incoming.has_item(context)
                 || self.reports.has_wanted_item(context, wants_progress)
-                || self.requests.has_new(context, !interest.in_commands)
+                || self.requests.has_new(context, !interest.wants_commands)
             {
                 return Poll::Ready(());
             }
@@ -68,19 +68,19 @@ impl<M: RawStateMachine> RaftLoop<'_, M> {
             // The end of a batch without commands needs no step.
             let noop = batch_end.and_then(|end| Some(self.proposals.send_at(&core.raft)?.max(end)));
             let deadline = noop.into_iter().chain(timers).min();
-            return Interest { deadline, in_progress: false, in_commands: true };
+            return Interest { deadline, wants_progress: false, wants_commands: true };
         }
         Interest {
             deadline: batch_end.into_iter().chain(timers).min(),
-            in_progress: true,
-            in_commands: batch_end.is_none() || !self.proposals.is_batch_in_flight(),
+            wants_progress: true,
+            wants_commands: batch_end.is_none() || !self.proposals.is_batch_in_flight(),
         }
     }
 
     /// Returns whether a completed sync or an applied entry could lead to an output.
-    fn depends_on_progress(&self, Core { raft, .. }: &Core) -> bool {
-        raft.awaits_sync()
-            || raft.commit_index() > self.applying
+    fn depends_on_progress(&self, core: &Core) -> bool {
+        core.raft.awaits_sync()
+            || core.raft.commit_index() > self.applying
             || self.proposals.has_unsent()
             || self.stopping.is_some()
     }

@@ -26,7 +26,7 @@ impl Contact {
 }
 
 impl Freshness {
-    /// Returns when the state was last up to date. The Raft loop may not know yet what is `applied`.
+    /// Returns when the state was last up to date. The applier may be ahead of the Raft loop.
     pub(super) fn complete_at(&self, applied: LogId) -> Option<Instant> {
         let reached = self.pending.filter(|contact| contact.is_applied(applied));
         reached.map(|contact| contact.at).or(self.complete_at)

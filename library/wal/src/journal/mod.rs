@@ -4,7 +4,7 @@
 //! has a copy (`log.rs`). Many batches later reach their segment in one write, after which the
 //! journal drops the copies. It is read only after a crash (`replay.rs`).
 //!
-//! The journal is itself an ordinary log, with one entry for the copies of each *round*. See
+//! The journal is itself an ordinary log, with one entry for the copies of each group commit. See
 //! "Journals" in `FORMAT.md` for the invariants.
 
 mod copies;
@@ -56,7 +56,7 @@ littleraft_core::impl_debug!(Journal { id });
 
 #[derive(Default)]
 struct State {
-    round: Round,
+    next: Commit,
     writer: Option<Waker>,
     /// The logs that may need copies, by the number in their mark.
     logs: BTreeMap<u64, Arc<Shared>>,
@@ -73,14 +73,14 @@ struct State {
 
 /// The copies of one entry, and the logs that wait for them.
 #[derive(Default)]
-struct Round {
+struct Commit {
     copies: Vec<u8>,
     wakers: Vec<Waker>,
     is_durable: Arc<OnceLock<bool>>,
 }
 
-impl Drop for Round {
-    /// Unless the round has become durable, its logs now sync their own segments.
+impl Drop for Commit {
+    /// Unless the commit has become durable, its logs now sync their own segments.
     fn drop(&mut self) {
         self.is_durable.get_or_init(|| false);
         self.wakers.drain(..).for_each(Waker::wake);
@@ -124,7 +124,7 @@ impl Journal {
     pub async fn ready(&self) -> bool {
         poll_fn(|context| {
             let mut state = self.state.lock();
-            if state.is_closed || !state.round.copies.is_empty() || state.obsolete.is_some() {
+            if state.is_closed || !state.next.copies.is_empty() || state.obsolete.is_some() {
                 return Poll::Ready(!state.is_closed);
             }
             state.writer = Some(context.waker().clone());
@@ -143,16 +143,16 @@ impl Journal {
         let mut wal = self.wal.lock();
         let Some(wal) = &mut *wal else { return Ok(()) };
         let mut state = self.state.lock();
-        let mut round = mem::take(&mut state.round);
-        state.round.copies.reserve(round.copies.len());
+        let mut commit = mem::take(&mut state.next);
+        state.next.copies.reserve(commit.copies.len());
         let index = state.last + 1;
-        let write = write_of(index, mem::take(&mut round.copies), state.obsolete.take());
+        let write = write_of(index, mem::take(&mut commit.copies), state.obsolete.take());
         drop(state);
 
         match wal.append(&[&write]) {
             Ok(_) => {
                 self.state.lock().last = index;
-                round.is_durable.get_or_init(|| true);
+                commit.is_durable.get_or_init(|| true);
             }
             Err(Error::NoSpace { .. }) => self.state.lock().is_disk_full = true,
             Err(error) => return Err(error),
@@ -216,11 +216,17 @@ impl Journal {
         Ok(())
     }
 
+    /// Stops keeping the batches of the closed log in `dir`, which has been removed.
+    pub fn discard(&self, dir: &Path) {
+        let logs = &mut self.state.lock().logs;
+        logs.retain(|_, log| log.dir != dir);
+    }
+
     /// Makes all logs sync their own segments from now on, and waits until the files are released.
     pub fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;
-        state.round = Round::default();
+        state.next = Commit::default();
         state.wake_writer();
         drop(state);
         *self.maintainer.lock() = None;
@@ -258,17 +264,17 @@ impl Journal {
         poll_fn(|_| is_durable.get().copied().map_or(Poll::Pending, Poll::Ready)).await
     }
 
-    /// Adds a copy to the next round, and returns the outcome of that round.
+    /// Adds a copy to the next commit, and returns the outcome of that commit.
     fn enqueue(&self, copy: BatchCopy<'_>, waker: &Waker) -> Option<Arc<OnceLock<bool>>> {
         let state = &mut *self.state.lock();
         if state.is_closed || state.is_disk_full || state.bytes >= LIMIT_FACTOR * self.trim_bytes {
             return None;
         }
         state.bytes += copy.bytes.len();
-        copy.encode(&mut state.round.copies);
-        state.round.wakers.push(waker.clone());
+        copy.encode(&mut state.next.copies);
+        state.next.wakers.push(waker.clone());
         state.wake_writer();
-        Some(state.round.is_durable.clone())
+        Some(state.next.is_durable.clone())
     }
 }
 

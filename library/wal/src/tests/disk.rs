@@ -94,6 +94,7 @@ struct State {
     /// A file whose reads fail.
     unreadable: Option<PathBuf>,
     before_next_read: Option<Box<dyn FnOnce() + Send>>,
+    before_next_sync: Option<(PathBuf, Box<dyn FnOnce() + Send>)>,
     has_lost_power: bool,
 }
 
@@ -173,6 +174,11 @@ impl TestDisk {
     /// Runs `hook` at the start of the next read, as if the reading thread were preempted there.
     pub(super) fn before_next_read(&self, hook: impl FnOnce() + Send + 'static) {
         self.state.lock().before_next_read = Some(Box::new(hook));
+    }
+
+    /// Like [`before_next_read`](Self::before_next_read), for the next sync of a file.
+    pub(super) fn before_next_sync_of(&self, path: &Path, hook: impl FnOnce() + Send + 'static) {
+        self.state.lock().before_next_sync = Some((path.into(), Box::new(hook)));
     }
 
     pub(super) fn report_free_bytes(&self, bytes: u64) {
@@ -408,6 +414,10 @@ impl DiskFile for TestFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        let hook = self.disk.state.lock().before_next_sync.take_if(|(path, _)| *path == self.path);
+        if let Some((_, hook)) = hook {
+            hook();
+        }
         let mut state = self.disk.state.lock();
         let result = state.begin_operation(Op::Sync(self.path.clone()));
         let content = &mut state.contents[self.id];

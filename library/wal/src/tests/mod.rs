@@ -8,6 +8,7 @@ mod faults;
 mod format_12;
 mod harness;
 mod identity;
+mod journal;
 mod neighboring_versions;
 mod snapshots;
 mod survivor;

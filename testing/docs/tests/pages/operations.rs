@@ -29,6 +29,7 @@ const DISTINCTIVE_LEN: usize = 18;
 /// The key phrases of library errors that the server cannot trigger.
 const LIBRARY_ONLY: &[&str] = &[
     "the group was deleted",
+    "is incomplete without the journal of its host",
     "the state machine contains data from outside the cluster",
     "the cluster has version",
     "waiting to be initialized, or to be added to a cluster",

@@ -107,7 +107,8 @@ impl SharedStatus {
         self.record_progress(|inner| inner.synced = position.or(inner.synced))
     }
 
-    /// The Raft loop evaluates the conditions, except those that are being evaluated right now.
+    /// Updates the status, and returns whether the Raft loop has conditions to evaluate. A thread
+    /// that is evaluating some at this moment repeats that.
     fn record_progress(&self, record: impl FnOnce(&mut Inner)) -> bool {
         let mut inner = self.lock();
         record(&mut inner);
