@@ -6,9 +6,10 @@ use std::sync::Arc;
 use littleraft::error::StartError;
 use littleraft::internal::Repairer;
 use littleraft::membership::{Member, ReplicaId};
-use littleraft_wal::{OfflineWal, Options, RealDisk, Wal};
+use littleraft_wal::{RealDisk, Wal};
 
 use super::error::Error;
+use super::log::read_log;
 
 /// Returns the id of the replica whose log is in `data_dir`, or `None` if there is no log or the
 /// replica has not entered a cluster. It does not read the log's entries.
@@ -26,7 +27,7 @@ pub fn member_id(data_dir: &Path) -> Result<Option<ReplicaId>, Error> {
 /// # Errors
 /// Fails if the replica is running, or its log is corrupt or cannot be read.
 pub fn restored_member(data_dir: &Path) -> Result<Option<Member>, Error> {
-    let log = OfflineWal::read(Arc::new(RealDisk), data_dir, Options::default())?;
+    let log = read_log(Arc::new(RealDisk), data_dir)?;
     let Some(log) = log.filter(|log| log.identity().joined_cluster().is_none()) else {
         return Ok(None);
     };

@@ -14,6 +14,7 @@ mod backup;
 mod error;
 mod fencing;
 mod inspect;
+mod log;
 mod owner;
 mod recover;
 mod restore;

@@ -20,10 +20,11 @@ use littleraft_core::{
     Codec, Entry, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, Restored,
     Role, SnapshotMeta, Write,
 };
-use littleraft_wal::{Disk, Options, RealDisk, SnapshotStore};
+use littleraft_wal::{Disk, RealDisk, SnapshotStore};
 
 use super::error::{Cause, Error};
 use super::fencing::first_term;
+use super::log::read_log;
 
 /// The options for [`recover_cluster`], which also confirm that the operator accepts data loss.
 #[derive(Clone, Debug)]
@@ -121,8 +122,8 @@ pub struct Recovered {
     pub cluster: u64,
 }
 
-/// Reads the data directory of a stopped replica without modifying it. Use it to compare survivors
-/// before passing one to [`recover_cluster`].
+/// Reads the data directory of a stopped replica without changing its data. Use it to compare
+/// survivors before passing one to [`recover_cluster`].
 ///
 /// # Errors
 ///
@@ -246,7 +247,7 @@ impl LockedDirectory {
     fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, Error> {
         let dir = dir.to_path_buf();
         let disk = env.disk.clone();
-        let read = littleraft_wal::OfflineWal::read(disk, &dir, Options::default())?;
+        let read = read_log(disk, &dir)?;
         let Some(log) = read.filter(|log| log.identity().joined_cluster().is_some()) else {
             return Err(Cause::NoReplica { dir }.into());
         };

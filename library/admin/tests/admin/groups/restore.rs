@@ -1,6 +1,8 @@
 //! Backups and restores of all groups, and of one group on running hosts.
 
 use littleraft::membership::MemberChange;
+use littleraft_admin::offline::inspect_cluster;
+use littleraft_test_support::fixtures::{release_text, unpack_files};
 use littleraft_test_support::{until, until_some};
 
 use super::{Host, create, start_hosts};
@@ -97,4 +99,15 @@ fn restore_ends_a_group_that_has_moved_since_the_backup() {
     hosts.run(&format!("restore all --group 7 {}", flags(1, &addresses))).text();
     assert_eq!(until_some("a read", || total(&members[0], 7)), 1);
     assert!(members[2].list().unwrap().is_empty() && hosts.path("3/kept/7").exists());
+}
+
+#[test]
+fn offline_commands_read_a_group_only_with_the_journal_of_its_crashed_host() {
+    let hosts = Hosts::new();
+    unpack_files(&release_text("0.4.0", "journal"), &hosts.path("1"));
+    assert_eq!(inspect_cluster(hosts.path("1/groups/0/data")).unwrap().last.index, 3);
+
+    std::fs::rename(hosts.path("1/groups/1/data"), hosts.path("moved")).unwrap();
+    let error = inspect_cluster(hosts.path("moved")).unwrap_err().to_string();
+    assert!(error.contains("incomplete without the journal of its host"), "{error}");
 }
