@@ -14,6 +14,7 @@ use crate::{Client, Outcome};
 pub const COMMAND: &[u8] = &[0; 128];
 /// The pause after a failed request.
 pub const BACKOFF: Duration = Duration::from_millis(20);
+const WARM_UP_MAX: Duration = Duration::from_secs(3);
 
 /// Responds to the requests on the standard input, each of which is a name followed by numbers.
 pub async fn serve(mut respond: impl AsyncFnMut(&str, &[u64]) -> Outcome<Value>) -> Outcome {
@@ -24,6 +25,13 @@ pub async fn serve(mut respond: impl AsyncFnMut(&str, &[u64]) -> Outcome<Value>)
         println!("{}", respond(name, &numbers.collect::<Outcome<Vec<_>>>()?).await?);
     }
     Ok(())
+}
+
+/// Returns the period that is measured, after a warm-up that starts now.
+pub fn measured_period(millis: u64) -> Range<Instant> {
+    let period = Duration::from_millis(millis);
+    let start = Instant::now() + period.min(WARM_UP_MAX);
+    start..start + period
 }
 
 /// Runs the clients, and returns the number of writes that succeed during the `measured` period.

@@ -84,8 +84,7 @@ fn random_bytes(size: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the second of two periods that start now.
-pub fn second_period(millis: u64) -> Range<Instant> {
+fn second_period(millis: u64) -> Range<Instant> {
     let (start, period) = (Instant::now(), Duration::from_millis(millis));
     start + period..start + 2 * period
 }

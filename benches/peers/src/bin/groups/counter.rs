@@ -10,8 +10,8 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::State;
 use littleraft::{Context, Replica};
 use littleraft_groups::Groups;
-use littleraft_peers::groups::{COMMAND, load};
-use littleraft_peers::{Client, second_period};
+use littleraft_peers::Client;
+use littleraft_peers::groups::{COMMAND, load, measured_period};
 use serde_json::{Value, json};
 
 use crate::slow_disk::SlowDisk;
@@ -69,10 +69,10 @@ pub async fn run(host: &Host, sync_delay: Duration) -> Result<()> {
         }
         ("load", [millis, targets @ ..]) => {
             let clients = targets.iter().map(|group| Ok(Group(groups.get(*group)?)));
-            Ok(json!(load(clients.collect::<Result<_>>()?, second_period(*millis)).await))
+            Ok(json!(load(clients.collect::<Result<_>>()?, measured_period(*millis)).await))
         }
         ("flood", &[millis, group, burst, size, apply_millis]) => {
-            let (replica, measured) = (groups.get(group)?, second_period(millis));
+            let (replica, measured) = (groups.get(group)?, measured_period(millis));
             let command = vec![apply_millis.try_into()?; size as usize];
             flooder = Some(thread::spawn(move || flood(&replica, &command, burst, measured)));
             Ok(Value::Null)

@@ -15,8 +15,8 @@ use std::time::Duration;
 use std::{process, thread};
 
 use clap::Parser;
-use littleraft_peers::groups::{self, load};
-use littleraft_peers::{Arguments, Client, Outcome, second_period, serve};
+use littleraft_peers::groups::{self, load, measured_period};
+use littleraft_peers::{Arguments, Client, Outcome, serve};
 use raft::prelude::Message;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -77,7 +77,7 @@ async fn serve_groups(handles: &[Handle]) -> Outcome {
         ("leaders", []) => Ok((0..handles.len()).filter(|at| handles[*at].is_leader()).collect()),
         ("load", [millis, targets @ ..]) => {
             let clients = targets.iter().map(|group| handles[*group as usize].clone());
-            Ok(json!(load(clients.collect(), second_period(*millis)).await))
+            Ok(json!(load(clients.collect(), measured_period(*millis)).await))
         }
         _ => Err(format!("invalid request: {name} {numbers:?}").into()),
     })
