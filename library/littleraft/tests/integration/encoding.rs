@@ -258,3 +258,34 @@ fn deeply_nested_input_does_not_overflow_the_stack() {
         }
     });
 }
+
+/// A recursive type that adds no level to its encoding.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Wrapper(Option<Box<Wrapper>>);
+
+impl Drop for Wrapper {
+    /// The default would recurse, and overflow the stack by itself.
+    fn drop(&mut self) {
+        while let Some(mut inner) = self.0.take() {
+            self.0 = inner.0.take();
+        }
+    }
+}
+
+#[test]
+fn deep_newtype_is_not_encoded() {
+    with_default_stack(|| {
+        let deep = (0..1_000_000).fold(Wrapper(None), |inner, _| Wrapper(Some(inner.into())));
+        let error = Cell::<Wrapper>::COMMAND_ENCODING.encode(&deep).unwrap_err();
+        assert_eq!(error.to_string(), "depth limit exceeded");
+    });
+}
+
+#[test]
+fn endless_newtype_is_not_decoded() {
+    with_default_stack(|| {
+        // Any value other than nil is a `Some`, which consumes no input.
+        let error = Cell::<Wrapper>::COMMAND_ENCODING.decode(&Bytes::from_static(&[1]));
+        assert_eq!(error.unwrap_err().to_string(), "depth limit exceeded");
+    });
+}

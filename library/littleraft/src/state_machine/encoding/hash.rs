@@ -9,13 +9,15 @@ use std::fmt::Error;
 
 use serde::ser::{self, Serialize};
 
+use super::WRAPPERS_MAX;
+
 /// The nesting limit, which keeps hashing within a thread's stack. Each level of the encoding may
 /// also have a variant.
 const DEPTH_MAX: usize = 512;
 
 /// Returns the hash of a value, unless it cannot be serialized.
 pub(crate) fn hash(value: &impl Serialize) -> Option<u64> {
-    value.serialize(Hasher { depth: DEPTH_MAX }).ok()
+    value.serialize(Hasher { depth: DEPTH_MAX, wrappers: 0 }).ok()
 }
 
 /// Hashes an ordered pair, by folding a product in half. The constants keep small numbers and text
@@ -47,13 +49,22 @@ const NIL: u64 = 0xc0c0_c0c0_c0c0_c0c0;
 struct Hasher {
     /// The number of nesting levels that are left.
     depth: usize,
+    wrappers: u8,
 }
 
 impl Hasher {
     #[inline]
     fn begin(self, variant: &str) -> Result<Elements, Error> {
-        let nested = Self { depth: self.depth.checked_sub(1).ok_or(Error)? };
+        let nested = Self { depth: self.depth.checked_sub(1).ok_or(Error)?, wrappers: 0 };
         Ok(Elements { nested, sum: hash_bytes(variant.as_bytes()), key: 0 })
+    }
+
+    #[inline]
+    fn wrapped(self) -> Result<Self, Error> {
+        if self.wrappers == WRAPPERS_MAX {
+            return Err(Error);
+        }
+        Ok(Self { wrappers: self.wrappers + 1, ..self })
     }
 }
 
@@ -138,14 +149,14 @@ impl ser::Serializer for Hasher {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {
-        value.serialize(self)
+        value.serialize(self.wrapped()?)
     }
 
     fn serialize_newtype_struct<T>(self, _: &str, value: &T) -> Result<u64, Error>
     where
         T: Serialize + ?Sized,
     {
-        value.serialize(self)
+        value.serialize(self.wrapped()?)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -285,5 +296,18 @@ mod tests {
         let list = |depth| (1..depth).fold(List(Vec::new()), |list, _| List(vec![list]));
         assert!(hash(&list(DEPTH_MAX)).is_some());
         assert_eq!(hash(&list(DEPTH_MAX + 1)), None);
+    }
+
+    #[test]
+    fn endless_newtype_has_no_hash() {
+        struct Endless;
+
+        impl ser::Serialize for Endless {
+            fn serialize<S: ser::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_newtype_struct("Endless", &Some(self))
+            }
+        }
+
+        assert_eq!(hash(&Endless), None);
     }
 }
