@@ -75,8 +75,8 @@ fn hash(bytes: &[u8]) -> u64 {
     })
 }
 
-/// The length above which an address from a peer is ignored.
-const ADDRESS_BYTES_MAX: usize = 1024;
+/// The length above which an address is rejected, or ignored if it is from a peer.
+pub(crate) const ADDRESS_BYTES_MAX: usize = 1024;
 
 /// Returns whether an address from a peer can be used.
 pub(crate) fn is_valid_address(address: &str) -> bool {

@@ -15,8 +15,9 @@ pub enum MembersError {
     /// The replica cannot change the membership now.
     #[error("nothing was changed, because {0}")]
     Unavailable(Unavailable),
-    /// The change is empty, has an invalid id, address or metadata, or adds a member to a replica
-    /// that [must not grow](crate::config::Config::allow_growth_from_one).
+    /// The change is empty, has an invalid id, address or metadata, makes the membership too large
+    /// for a message, or adds a member to a replica that
+    /// [must not grow](crate::config::Config::allow_growth_from_one).
     #[error("nothing was changed, because {0}")]
     Invalid(String),
     /// The membership version differs from the expected one.

@@ -140,6 +140,10 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
         (MemberChange::new().add(2, "localhost:0"), bad_address("localhost:0")),
         (MemberChange::new().set_address(1, ":7001"), bad_address(":7001")),
         (MemberChange::new().set_address(1, "http://a:1"), bad_address("http://a:1")),
+        (
+            MemberChange::new().add_learner(2, format!("{}:1", "a".repeat(17 << 20))),
+            invalid("the address is too long (17825794 bytes, limit: 1024)"),
+        ),
     ];
     for (change, error) in rejected {
         assert_eq!(wait(replica.change_members(change)), Err(error));

@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use littleraft::error::{StopReason, TransferError};
+use littleraft::error::{MembersError, StopReason, TransferError};
+use littleraft::membership::MemberChange;
 use littleraft::transport::{Inbox, Message};
 use littleraft::{Cluster, Replica};
 use littleraft_core::MemberId;
@@ -156,4 +157,20 @@ fn entries_and_snapshots_fit_into_the_messages_of_the_transport() {
         assert_eq!(read(&joiner, |journal| journal.restored > 0), needs_snapshot);
     }
     assert!(largest.load(Ordering::SeqCst) <= SMALL_MESSAGE_BYTES, "{largest:?}");
+}
+
+#[test]
+fn membership_cannot_outgrow_the_messages_of_the_transport() {
+    let hosts = Hosts::new();
+    let link = SmallMessages(hosts.hub().transport(1), Arc::default());
+    let first = hosts.start(hosts.initial(1, 1).cluster(link));
+    let add = |id: u64| {
+        let change = MemberChange::new().add_learner(id, id).set_metadata(id, "x".repeat(1 << 10));
+        wait(first.change_members(change))
+    };
+    let error = (2..20).find_map(|id| add(id).err()).expect("a change should be rejected");
+    assert!(matches!(&error, MembersError::Invalid(text) if text.contains("too large")), "{error}");
+
+    wait(first.change_members(MemberChange::new().remove(2))).unwrap();
+    add(20).unwrap();
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use littleraft_core::join::is_wildcard;
-use littleraft_core::{Change, Member, ReplicaId, Role, Timing};
+use littleraft_core::{Change, Codec, Member, Membership, ReplicaId, Role, Timing};
 
-use crate::config::addresses::{is_same_address, is_valid_address};
+use crate::config::addresses::{ADDRESS_BYTES_MAX, is_same_address, is_valid_address};
 use crate::error::{MembersError, StartError};
 
 /// The size limit of metadata, which is part of every membership entry and snapshot.
@@ -241,9 +241,35 @@ impl MemberChange {
                 Change::Add(Member { address, .. }) | Change::SetAddress(_, address) => address,
                 _ => continue,
             };
+            if address.len() > ADDRESS_BYTES_MAX {
+                return invalid(&format!(
+                    "the address is too long ({} bytes, limit: {ADDRESS_BYTES_MAX})",
+                    address.len()
+                ));
+            }
             if has_hosts && !is_host_and_port(address) {
                 return invalid(&format!("the address {address:?} is invalid; expected host:port"));
             }
+        }
+        Ok(())
+    }
+
+    /// Checks that the change and the resulting membership each fit into a message. A change that
+    /// adds no data is exempt from the latter, so that a large membership can always shrink.
+    pub(crate) fn check_size(
+        &self,
+        membership: &Membership,
+        max_bytes: usize,
+    ) -> Result<(), MembersError> {
+        let adds_data = self.changes.iter().any(|change| {
+            matches!(change, Change::Add(_) | Change::SetAddress(..) | Change::SetMetadata(..))
+        });
+        let existing = if adds_data { membership.to_bytes().len() } else { 0 };
+        let bytes = existing + self.changes.to_bytes().len();
+        if bytes > max_bytes {
+            return Err(MembersError::Invalid(format!(
+                "the membership would be too large ({bytes} bytes, limit: {max_bytes})"
+            )));
         }
         Ok(())
     }

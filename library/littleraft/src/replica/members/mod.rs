@@ -108,7 +108,9 @@ impl<M: RawStateMachine> Replica<M> {
             return Pending::failed(error);
         }
         let started_at = self.handle.host.monotonic();
+        let max_bytes = self.handle.max_command_bytes;
         self.handle.requests.procedure(change.timeout, async move |core, ticket| {
+            core.read(|core| change.check_size(core.raft.membership(), max_bytes))?;
             Ok(Membership::from(&change_members(core, ticket, &change, started_at).await?))
         })
     }
