@@ -25,7 +25,8 @@
 //! running. `status` checks the cluster, if `--endpoints` lists all three, separated by commas.
 //!
 //! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
-//! deleted its directory.
+//! deleted its directory. After status 503, send the request again. Status 413 means that a key and
+//! its value exceed the limit, which is slightly less than 2 MiB.
 
 mod store;
 #[cfg(test)]
@@ -44,6 +45,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use clap::Parser;
 use littleraft::Replica;
+use littleraft::error::ProposeError;
 use littleraft_admin::Admin;
 
 use self::store::Store;
@@ -101,7 +103,11 @@ async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error
 }
 
 async fn put_key(State(replica): Service, Path(key): Path<String>, value: String) -> Response<()> {
-    replica.propose((key, value)).await.map_err(unavailable)
+    replica.propose((key, value)).await.map_err(|error| match error {
+        ProposeError::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
+        // A write is idempotent, so an unknown outcome needs no status of its own.
+        _ => unavailable(error),
+    })
 }
 
 /// Only the view is created on the apply thread, so slow reads delay neither writes nor each other.

@@ -4,13 +4,14 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use littleraft::config::{Config, Timing};
 use littleraft::disk::{Disk, DiskFile, MemoryDisk};
 use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event};
 use littleraft::transport::{Inbox, Message};
 use littleraft::{Cluster, Context, Replica, StateMachine};
-use littleraft_test_support::{free_address, until_some};
+use littleraft_test_support::{free_address, seeds, until_some};
 use littleraft_testing::{App, Test};
 use redb::BackendError;
 use serde::{Deserialize, Serialize};
@@ -126,7 +127,7 @@ fn values(store: &Store) -> Vec<Option<String>> {
 #[tokio::test(start_paused = true)]
 async fn acknowledged_writes_survive_random_faults() {
     let app = App::with(|builder, disk| builder.start_any(move || open_on(&*disk).unwrap()));
-    let test = Test::new(app.compare(values)).seeds(1..=3);
+    let test = Test::new(app.compare(values)).seeds(seeds(3));
     test.run(async |cluster| {
         cluster.inject_faults();
         let mut acknowledged = Vec::new();
@@ -143,6 +144,16 @@ async fn acknowledged_writes_survive_random_faults() {
         for number in acknowledged {
             assert_eq!(values[number], Some(format!("value {number}")));
         }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn oversized_value_is_not_worth_a_retry() {
+    let test = Test::new(App::with(|builder, _| builder.start_durable(Store::open)));
+    test.run(async |cluster| {
+        let put = crate::put_key(State(cluster.replica(1)), Path("a".into()), "x".repeat(17 << 20));
+        assert_eq!(put.await.unwrap_err().0, StatusCode::PAYLOAD_TOO_LARGE);
     })
     .await;
 }
