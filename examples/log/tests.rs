@@ -1,11 +1,12 @@
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use littleraft::Context;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_test_support::seeds;
 use littleraft_testing::{App, Test, TestCluster};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -16,7 +17,21 @@ use crate::store::{Batch, Command, Log, Rejection};
 const BATCHES: u64 = 30;
 
 fn app() -> App<Log> {
-    App::with(|builder, _| builder.start_durable(Log::open))
+    App::with(|builder, _| builder.start_durable(open_after_power_cut))
+}
+
+/// A crash on the real disk loses nothing, so this destroys the records after the manifest's end.
+fn open_after_power_cut(dir: &std::path::Path) -> io::Result<Log> {
+    let end = Log::open(dir)?.end();
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if let Some(start) = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()) {
+            let mut bytes = fs::read(&path)?;
+            bytes.iter_mut().skip(end.saturating_sub(start) as usize).for_each(|byte| *byte = 0);
+            fs::write(path, bytes)?;
+        }
+    }
+    Log::open(dir)
 }
 
 fn append(producer: &str, sequence: u64, lines: &str) -> Command {
@@ -103,7 +118,7 @@ async fn consume(cluster: &TestCluster<Log>, count: u64) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn batches_are_stored_once_and_in_order_under_random_faults() {
-    let test = Test::new(app()).seeds(1..=3);
+    let test = Test::new(app()).seeds(seeds(3));
     test.run(async |cluster| {
         // This retains all records, in several segments.
         let retention = cluster.replica(1).propose(Command::SetRetention(4_000));
@@ -219,11 +234,29 @@ fn retention_deletes_files_but_not_a_snapshot() {
     assert!(!segment::path(dir.path(), 0).exists());
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn full_disk_postpones_a_sync() {
+    let dir = TempDir::new().unwrap();
+    let mut log = Log::open(dir.path()).unwrap();
+    execute(&mut log, append("a", 1, "one")).unwrap();
+    let temporary = dir.path().join("manifest.tmp");
+    std::os::unix::fs::symlink("/dev/full", &temporary).unwrap();
+    log.sync().unwrap();
+    assert_eq!(log.last_persisted(), None);
+
+    fs::remove_file(temporary).unwrap();
+    log.sync().unwrap();
+    assert_eq!(log.last_persisted().unwrap().0, LogId::new(1, 1));
+    assert_eq!(records(&Log::open(dir.path()).unwrap()), ["one"]);
+}
+
 #[test]
 fn corruption_is_neither_read_nor_sent() {
     let dir = TempDir::new().unwrap();
     let mut log = Log::open(dir.path()).unwrap();
     execute(&mut log, append("a", 1, "one")).unwrap();
+    log.sync().unwrap();
     let path = segment::path(dir.path(), 0);
     let intact = fs::read_to_string(&path).unwrap();
 
@@ -242,6 +275,7 @@ fn digest_depends_on_the_records_and_survives_a_restart() {
         let dir = TempDir::new().unwrap();
         let mut log = Log::open(dir.path()).unwrap();
         execute(&mut log, append("producer", 1, lines)).unwrap();
+        log.sync().unwrap();
         assert_eq!(Log::open(dir.path()).unwrap().digest(), log.digest());
         log.digest().unwrap()
     });
