@@ -28,18 +28,29 @@
 //!
 //! Every replica runs every statement, so the SQL is restricted to what is deterministic. There
 //! are no date or random functions, so pass such values as parameters. A parameter is null, a
-//! number, a string or an array of bytes. There are no views and no `ALTER TABLE`. A row has at
-//! most 64 KiB, and a request at most 2 MiB and a million steps. `sql.rs` has all rules and limits.
+//! number, a string or an array of bytes, and infinity is `9e999`. There are no views and no
+//! `ALTER TABLE`. `rules.rs` has the rules.
 //!
-//! The limits end a query that runs away by mistake, but a hostile one can still exhaust the memory
-//! of all replicas while SQLite compiles it. Serve only trusted clients. This program has no
+//! A row has at most 64 KiB, and a request at most 2 MiB. A write may take a million of SQLite's
+//! steps if its rows have up to 2 KiB, and fewer in proportion to its largest row. A request with
+//! only a `CREATE INDEX` has no such limit, and delays all others while it runs. Keep 1 GiB of the
+//! disk free, because a write needs space even if it reaches a limit.
+//!
+//! The limits end a query that runs away by mistake, but a hostile one can still stall all
+//! replicas, for example while SQLite compiles it. Serve only trusted clients. This program has no
 //! authentication, so it listens only on loopback, with Raft on ports 7211 to 7213.
 
 mod digest;
+mod http;
+mod json;
+#[cfg(test)]
+mod power_cut_test;
+mod rules;
 mod sql;
 mod store;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 use std::fmt::Display;
 use std::io::ErrorKind;
@@ -52,12 +63,17 @@ use littleraft::Replica;
 use littleraft::error::ProposeError;
 use littleraft_admin::shutdown_signal;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use self::sql::{Output, Statement};
+use self::json::Request;
+use self::sql::Output;
 use self::store::Database;
 
 type HttpError = (StatusCode, String);
+
+/// Limits the concurrent queries, each of which needs a thread and a connection to SQLite.
+static QUERIES: Semaphore = Semaphore::const_new(64);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -73,20 +89,23 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let replica = Replica::builder(id)
         .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:721{id}"))))
         .data_dir(format!("database-{id}"))
-        .start_durable(Database::open)?;
+        .start_durable(|dir| {
+            sql::configure_process(dir).map_err(sql::io_error)?;
+            Database::open(dir)
+        })?;
     let routes = Router::new()
         .route("/execute", post(execute))
         .route("/query", post(query))
         .with_state(replica.clone());
     println!("replica {id} serves http://{address}");
-    axum::serve(listener, routes).with_graceful_shutdown(shutdown_signal(replica.clone())?).await?;
+    http::serve(listener, routes, shutdown_signal(replica.clone())?).await;
     // Returns the cause if the replica has failed.
     Ok(replica.stop().await?)
 }
 
 async fn execute(
     State(replica): State<Replica<Database>>,
-    Json(statements): Json<Vec<Statement>>,
+    Json(Request(statements)): Json<Request>,
 ) -> Result<Json<Vec<Output>>, HttpError> {
     match replica.propose(statements).await {
         Ok(response) => response.map(Json).map_err(bad_request),
@@ -98,14 +117,16 @@ async fn execute(
     }
 }
 
-/// Only the view is created on the apply thread, so slow queries delay no other request.
+/// Only the view is created on the apply thread, so a slow query delays no other request.
 async fn query(
     State(replica): State<Replica<Database>>,
-    Json(statements): Json<Vec<Statement>>,
+    Json(Request(statements)): Json<Request>,
 ) -> Result<Json<Vec<Output>>, HttpError> {
+    let permit = QUERIES.acquire().await.map_err(unavailable)?;
     let view = replica.read(Database::view).await.map_err(unavailable)?;
     let response = spawn_blocking(move || {
         let response = view.and_then(|view| view.query(&statements));
+        drop(permit);
         if matches!(&response, Err(error) if error.kind() == ErrorKind::InvalidData) {
             replica.report_corruption(move |store| store.view()?.query(&statements).map(drop));
         }

@@ -1,53 +1,32 @@
 //! Runs a client's SQL so that its result depends only on the contents of the database.
 //!
-//! Each request gets a new connection, because the caches and counters of an old one would differ
-//! between a replica that has restarted and one that has not. For the same reason, all replicas
-//! must run the same version of SQLite with the same limits.
+//! A connection serves many requests, but must behave like the new one of a replica that has just
+//! restarted. A request can therefore leave nothing in it, and is never charged for loading the
+//! schema. All replicas must run the same version of SQLite with the same rules.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use littleraft::raw::fatal;
-use rusqlite::fallible_iterator::FallibleIterator;
-use rusqlite::functions::FunctionFlags;
-use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization};
-use rusqlite::limits::Limit;
+use rusqlite::hooks::{Action, AuthContext, Authorization};
+use rusqlite::limits::Limit::SQLITE_LIMIT_LENGTH;
 use rusqlite::types::{Assign, ValueRef};
-use rusqlite::{Batch, Connection, ErrorCode, OpenFlags, ToSql, params_from_iter};
+use rusqlite::{Connection, ErrorCode, OpenFlags, PrepFlags, ToSql, params_from_iter};
 use serde::{Deserialize, Serialize};
 
-/// The allowed functions, none of which reads a clock, a random number or the connection's state.
-/// The JSON functions are missing because they can corrupt an index: they treat a value differently
-/// before and after it is stored.
-const FUNCTIONS: &str = "abs avg char coalesce concat concat_ws count dense_rank glob group_concat \
-    hex ifnull iif instr lag lead length like lower ltrim max min nullif rank replace round \
-    row_number rtrim sign substr substring sum total trim typeof unhex unicode upper";
+use crate::rules::{self, Monitor, ROW_BYTES_MAX, STEPS_PER_CHECK};
 
-/// These limit the cost of one instruction, and the depth of SQLite's recursion on our stack.
-const LIMITS: [(Limit, i32); 7] = [
-    (Limit::SQLITE_LIMIT_LENGTH, 64 << 10),
-    (Limit::SQLITE_LIMIT_SQL_LENGTH, 10_000),
-    (Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 100),
-    (Limit::SQLITE_LIMIT_COLUMN, 64),
-    (Limit::SQLITE_LIMIT_EXPR_DEPTH, 20),
-    (Limit::SQLITE_LIMIT_COMPOUND_SELECT, 10),
-    (Limit::SQLITE_LIMIT_TRIGGER_DEPTH, 10),
-];
-
-/// The limits for the instructions of SQLite's virtual machine in one request. Unlike a timeout,
-/// they end a statement at the same point on every replica.
-const WRITE_STEPS_MAX: i32 = 1_000_000;
 const READ_STEPS_MAX: i32 = 100_000_000;
-const STEPS_PER_CHECK: i32 = 100;
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
+const HEAP_BYTES_MAX: i32 = 512 << 20;
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Statement {
+pub struct Statement<V = Value> {
     pub sql: String,
-    #[serde(default)]
-    pub params: Vec<Value>,
+    #[serde(default = "Vec::new")]
+    pub params: Vec<V>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,174 +42,244 @@ pub enum Value {
 /// The result of a statement. It has no column names, because SQLite makes some of them random.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Output {
+    #[serde(serialize_with = "crate::json::serialize_rows")]
     pub rows: Vec<Vec<Value>>,
     /// The number of rows that the statement and its triggers have changed.
     pub changes: u64,
 }
 
 /// The output of each statement, or the message of an SQL error.
+///
+/// An SQL error is the same on all replicas, so it is a response. An I/O error is not, so it is
+/// returned as an error, after which the session must be dropped.
 pub type Response = Result<Vec<Output>, String>;
 
-/// Opens a connection on which only the allowed functions work.
+/// Limits SQLite's memory, and moves its temporary files to `dir`, because the system's directory
+/// may be read-only. Both settings apply to the whole process.
+pub fn configure_process(dir: &Path) -> rusqlite::Result<()> {
+    let connection = Connection::open_in_memory()?;
+    connection.pragma_update(None, "hard_heap_limit", HEAP_BYTES_MAX)?;
+    connection.pragma_update(None, "temp_store_directory", dir.to_string_lossy())
+}
+
 pub fn connect(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
     let connection = Connection::open_with_flags(path, flags)?;
-    let mut functions: Vec<(String, i32)> = Vec::new();
-    connection.pragma_query(None, "function_list", |row| {
-        functions.push((row.get("name")?, row.get("narg")?));
-        Ok(())
-    })?;
-    // Unlike the authorizer, this also covers the expressions that are stored in the schema.
-    for (name, arguments) in functions {
-        if !FUNCTIONS.split(' ').any(|allowed| allowed == name) {
-            let message = format!("function {name}() is not allowed");
-            let flags = FunctionFlags::SQLITE_UTF8;
-            connection.create_scalar_function(&*name, arguments.max(-1), flags, move |_| {
-                Err::<bool, _>(rusqlite::Error::UserFunctionError(message.clone().into()))
-            })?;
-        }
-    }
-    for (limit, value) in LIMITS {
-        connection.set_limit(limit, value)?;
-    }
+    // On macOS, a plain fsync leaves the data in the disk's cache.
+    connection.pragma_update(None, "fullfsync", true)?;
     Ok(connection)
 }
 
-/// Runs the statements in the connection's open transaction, and stops at the first error.
-///
-/// An SQL error is the same on all replicas, so it is a response. An I/O error is not, so it is
-/// returned as an error. After either one, the caller must drop the connection to roll back.
-pub fn run(connection: &mut Connection, statements: &[Statement]) -> io::Result<Response> {
-    let mut request = Request::new(connection).map_err(io_error)?;
-    let mut outputs = Vec::new();
-    for (number, statement) in (1..).zip(statements) {
-        let result = request.run(statement);
-        let message = match (request.violation.get(), result) {
-            (Some(violation), _) => violation.clone(),
-            (None, Err(error)) => sql_error(error)?,
-            (None, Ok(output)) => {
-                outputs.push(output);
-                continue;
-            }
-        };
-        return Ok(Err(format!("statement {number}: {message}")));
-    }
-    request.finish().map_err(io_error)?;
-    Ok(Ok(outputs))
-}
-
-/// A connection with the hooks that enforce the rules.
-struct Request<'a> {
-    connection: &'a mut Connection,
+/// A connection with the hooks that enforce the rules during a request.
+pub struct Session {
+    pub connection: Connection,
+    monitor: Shared,
     is_read_only: bool,
-    /// The first rule that the request has broken.
-    violation: Arc<OnceLock<String>>,
-    response_bytes: usize,
+    has_deferred_keys: bool,
+    has_changed_schema: bool,
 }
 
-impl<'a> Request<'a> {
-    fn new(connection: &'a mut Connection) -> rusqlite::Result<Self> {
-        let is_read_only = connection.is_readonly("main")?;
-        let violation = Arc::new(OnceLock::new());
+#[derive(Clone, Default)]
+struct Shared(Arc<Mutex<Option<Monitor>>>);
 
-        let limit = if is_read_only { READ_STEPS_MAX } else { WRITE_STEPS_MAX };
-        let mut steps = 0;
-        let found = violation.clone();
-        let should_interrupt = move || {
-            steps += STEPS_PER_CHECK;
-            if steps > limit {
-                found.get_or_init(|| format!("the request is too long (limit: {limit} steps)"));
-            }
-            found.get().is_some()
-        };
-        connection.progress_handler(STEPS_PER_CHECK, Some(should_interrupt))?;
+/// The number of a failed statement, and its error.
+pub struct Failure(usize, rusqlite::Error);
 
-        // Once a table has the largest rowid, SQLite chooses the next ones at random.
-        let found = violation.clone();
-        connection.update_hook(Some(move |_: Action, _: &str, _: &str, rowid| {
-            if rowid == i64::MAX {
-                found.get_or_init(|| format!("rowid {rowid} is not allowed"));
-            }
-        }))?;
-        Ok(Self { connection, is_read_only, violation, response_bytes: 0 })
+impl Session {
+    pub fn writer(path: &Path) -> rusqlite::Result<Self> {
+        // Raft's log makes a transaction durable until `sync`, so a commit needs no fsync. The size
+        // limit shrinks SQLite's log after a large transaction.
+        let settings = "PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 8388608";
+        Self::open(path, OpenFlags::SQLITE_OPEN_READ_WRITE, settings)
     }
 
-    fn run(&mut self, statement: &Statement) -> rusqlite::Result<Output> {
-        self.connection.authorizer(Some(authorizer(self.violation.clone())))?;
-        let mut batch = Batch::new(self.connection, &statement.sql);
-        let mut prepared = batch.next()?.ok_or(rusqlite::Error::Empty)?;
-        if !matches!(batch.next(), Ok(None)) {
-            return Err(rusqlite::Error::MultipleStatement);
-        } else if prepared.is_explain() != 0 {
-            // Its output contains memory addresses.
-            return Err(rejected("EXPLAIN is not allowed"));
-        } else if self.is_read_only && !prepared.readonly() {
-            return Err(rejected("a query cannot write"));
-        }
+    pub fn reader(path: &Path) -> rusqlite::Result<Self> {
+        // An endless query then reaches the heap limit, instead of filling the disk.
+        Self::open(path, OpenFlags::SQLITE_OPEN_READ_ONLY, "PRAGMA temp_store = MEMORY")
+    }
 
+    fn open(path: &Path, flags: OpenFlags, settings: &str) -> rusqlite::Result<Self> {
+        let mut connection = connect(path, flags | OpenFlags::SQLITE_OPEN_NO_MUTEX)?;
+        rules::restrict(&connection)?;
+        connection.execute_batch(settings)?;
+        // SQLite would otherwise open the temporary schema for the first request that names it.
+        connection.execute_batch("SELECT 1 FROM sqlite_temp_schema LIMIT 0")?;
+        let deferred = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%DEFERRED%'";
+        let has_deferred_keys = connection.prepare(deferred)?.exists(())?;
+        let monitor = Shared::default();
+        monitor.attach(&mut connection)?;
+        let is_read_only = flags.contains(OpenFlags::SQLITE_OPEN_READ_ONLY);
+        Ok(Self { connection, monitor, is_read_only, has_deferred_keys, has_changed_schema: false })
+    }
+
+    /// Returns whether the schema in memory is still the one that a new connection would load.
+    pub fn is_reusable(&self) -> bool {
+        !self.has_changed_schema
+    }
+
+    /// Returns whether the last request is valid without a commit, which checks deferred keys.
+    pub fn can_share_transaction(&self) -> bool {
+        !self.has_deferred_keys && !self.has_changed_schema
+    }
+
+    /// A transaction sees the data as of its first read, which also reloads the schema if needed.
+    pub fn begin(&self) -> io::Result<()> {
+        let begin = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
+        self.connection.execute_batch(begin).map_err(io_error)
+    }
+
+    /// Runs a query in the open transaction, and ends it.
+    pub fn read(&mut self, statements: &[Statement]) -> io::Result<Response> {
+        let result = self.run(statements, READ_STEPS_MAX, ROW_BYTES_MAX);
+        self.roll_back()?;
+        match result {
+            Ok(outputs) => Ok(Ok(outputs)),
+            Err(failure) if failure.is(ErrorCode::OutOfMemory) => {
+                Ok(Err(format!("queries need too much memory (limit: {HEAP_BYTES_MAX} bytes)")))
+            }
+            Err(failure) => failure.into_message().map(Err),
+        }
+    }
+
+    /// Ends the transaction, unless an error has already done so.
+    pub fn roll_back(&self) -> io::Result<()> {
+        if self.connection.is_autocommit() {
+            return Ok(());
+        }
+        self.connection.execute_batch("ROLLBACK").map_err(io_error)
+    }
+
+    /// Runs the statements in the open transaction, and stops at the first error.
+    pub fn run(
+        &mut self,
+        statements: &[Statement],
+        steps_max: i32,
+        row_bytes: i32,
+    ) -> Result<Vec<Output>, Failure> {
+        *self.monitor.lock() = Some(Monitor::new(steps_max, statements.len()));
+        let mut response_bytes = 0;
+        let outputs = (1..).zip(statements).map(|(number, statement)| {
+            let result = self.run_statement(statement, row_bytes, &mut response_bytes);
+            self.explain(result).map_err(|error| Failure(number, error))
+        });
+        let outputs = outputs.collect();
+        self.has_changed_schema |= self.monitor.lock().take().is_some_and(|m| m.changes_schema());
+        outputs
+    }
+
+    fn run_statement(
+        &self,
+        statement: &Statement,
+        row_bytes: i32,
+        response_bytes: &mut usize,
+    ) -> rusqlite::Result<Output> {
+        self.monitor.with(Monitor::start_statement);
+        let prepared = self.prepare(&statement.sql)?;
+        // The limit also applies to SQLite's own strings, which it builds to compile or to create.
+        if self.monitor.with(|monitor| monitor.creates()) == Some(false) {
+            self.connection.set_limit(SQLITE_LIMIT_LENGTH, row_bytes)?;
+        }
         let changes_before = self.connection.total_changes();
-        let columns = prepared.column_count();
-        let mut cursor = prepared.query(params_from_iter(&statement.params))?;
-        let mut rows = Vec::new();
-        while let Some(row) = cursor.next()? {
-            let values = (0..columns).map(|column| row.get_ref(column).map(Value::from));
-            let values: Vec<Value> = values.collect::<Result<_, _>>()?;
-            self.response_bytes += values.iter().map(Value::size).sum::<usize>();
-            if self.response_bytes > RESPONSE_BYTES_MAX {
-                let message =
-                    format!("the response is too large (limit: {RESPONSE_BYTES_MAX} bytes)");
-                return Err(rejected(&message));
-            }
-            rows.push(values);
-        }
-        let changes = self.connection.total_changes() - changes_before;
-        Ok(Output { rows, changes })
+        let rows = collect_rows(prepared, &statement.params, response_bytes);
+        self.connection.set_limit(SQLITE_LIMIT_LENGTH, ROW_BYTES_MAX)?;
+        Ok(Output { rows: rows?, changes: self.connection.total_changes() - changes_before })
     }
 
-    /// Lifts the rules, so that the caller can end the transaction.
-    fn finish(self) -> rusqlite::Result<()> {
-        self.connection.progress_handler(0, None::<fn() -> bool>)?;
-        self.connection.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)
+    fn prepare(&self, sql: &str) -> rusqlite::Result<rusqlite::Statement<'_>> {
+        if sql.contains('\0') {
+            // SQLite would ignore the rest.
+            return Err(rejected("a NUL character is not allowed"));
+        }
+        // Virtual tables keep state in the connection, and have error codes of their own.
+        let mut flags = PrepFlags::empty();
+        flags.set(PrepFlags::SQLITE_PREPARE_NO_VTAB, !self.is_read_only);
+        let prepared = self.connection.prepare_with_flags(sql, flags)?;
+        if prepared.is_explain() != 0 {
+            // Its output contains memory addresses.
+            Err(rejected("EXPLAIN is not allowed"))
+        } else if self.is_read_only && !prepared.readonly() {
+            Err(rejected("a query cannot write"))
+        } else {
+            Ok(prepared)
+        }
+    }
+
+    /// Replaces the result of a statement if the client is at fault, but SQLite does not show that.
+    fn explain(&self, result: rusqlite::Result<Output>) -> rusqlite::Result<Output> {
+        if let Some(violation) = self.monitor.with(|monitor| monitor.violation()).flatten() {
+            return Err(rejected(&violation));
+        }
+        // SQLite rewrites a new definition and parses it again. It reports a failure as corruption,
+        // and only the message distinguishes that from a corrupt page.
+        if let Err(error) = &result
+            && self.monitor.with(|monitor| monitor.creates()) == Some(true)
+            && error.to_string().starts_with("malformed database schema")
+        {
+            return Err(rejected(&format!("{error}; quote the name if it is a keyword")));
+        }
+        result
     }
 }
 
-/// Returns the authorizer for one statement, which denies every action that it does not list.
-fn authorizer(violation: Arc<OnceLock<String>>) -> impl FnMut(AuthContext<'_>) -> Authorization {
-    use AuthAction::*;
-    let mut creates_table = false;
-    move |context| {
-        let denied = match context.action {
-            // An exhausted sequence has the same error code as a full disk.
-            CreateTable { table_name: "sqlite_sequence" } => "AUTOINCREMENT",
-            CreateTable { .. } => {
-                creates_table = true;
-                return Authorization::Allow;
-            }
-            // It would store the random names that SQLite gives to duplicate columns.
-            Select if creates_table => "CREATE TABLE ... AS SELECT",
-            Select
-            | Read { .. }
-            | Recursive
-            | Function { .. }
-            | Insert { .. }
-            | Update { .. }
-            | Delete { .. }
-            | DropTable { .. }
-            | CreateIndex { .. }
-            | Reindex { .. }
-            | DropIndex { .. }
-            | CreateTrigger { .. }
-            | DropTrigger { .. } => return Authorization::Allow,
-            // It can call the original functions, and change the meaning of an existing index.
-            AlterTable { .. } => "ALTER TABLE",
-            // No limit applies to the depth of nested views.
-            CreateView { .. } => "CREATE VIEW",
-            Pragma { .. } => "PRAGMA",
-            Transaction { .. } | Savepoint { .. } => "transaction control",
-            _ => "this kind of statement",
-        };
-        violation.get_or_init(|| format!("{denied} is not allowed"));
-        Authorization::Deny
+impl Shared {
+    fn attach(&self, connection: &mut Connection) -> rusqlite::Result<()> {
+        let shared = self.clone();
+        connection.authorizer(Some(move |context: AuthContext<'_>| {
+            shared.with(|monitor| monitor.authorize(context)).unwrap_or(Authorization::Allow)
+        }))?;
+        let shared = self.clone();
+        connection.update_hook(Some(move |_: Action, _: &str, _: &str, rowid| {
+            shared.with(|monitor| monitor.check_rowid(rowid));
+        }))?;
+        let shared = self.clone();
+        let should_interrupt = move || shared.with(Monitor::count_steps).unwrap_or(false);
+        connection.progress_handler(STEPS_PER_CHECK, Some(should_interrupt))
     }
+
+    /// Returns `None` between requests.
+    fn with<T>(&self, call: impl FnOnce(&mut Monitor) -> T) -> Option<T> {
+        self.lock().as_mut().map(call)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Monitor>> {
+        self.0.lock().expect("not poisoned")
+    }
+}
+
+impl Failure {
+    pub fn is(&self, code: ErrorCode) -> bool {
+        self.1.sqlite_error_code() == Some(code)
+    }
+
+    /// Fails unless the SQL has caused the error.
+    pub fn into_message(self) -> io::Result<String> {
+        Ok(format!("statement {}: {}", self.0, sql_error(self.1)?))
+    }
+}
+
+fn collect_rows(
+    mut prepared: rusqlite::Statement<'_>,
+    params: &[Value],
+    response_bytes: &mut usize,
+) -> rusqlite::Result<Vec<Vec<Value>>> {
+    let columns = prepared.column_count();
+    let mut cursor = prepared.query(params_from_iter(params))?;
+    let mut rows = Vec::new();
+    while let Some(row) = cursor.next()? {
+        let values = (0..columns).map(|column| match row.get_ref(column)? {
+            ValueRef::Text(bytes) if str::from_utf8(bytes).is_err() => {
+                Err(rejected("a text is not valid UTF-8; cast it to BLOB"))
+            }
+            value => Ok(Value::from(value)),
+        });
+        let values: Vec<Value> = values.collect::<Result<_, _>>()?;
+        *response_bytes += values.iter().map(Value::size).sum::<usize>();
+        if *response_bytes > RESPONSE_BYTES_MAX {
+            let message = format!("the response is too large (limit: {RESPONSE_BYTES_MAX} bytes)");
+            return Err(rejected(&message));
+        }
+        rows.push(values);
+    }
+    Ok(rows)
 }
 
 fn rejected(message: &str) -> rusqlite::Error {
@@ -239,18 +288,25 @@ fn rejected(message: &str) -> rusqlite::Error {
 
 /// Returns the message of an error that the SQL has caused, and fails for any other error.
 pub fn sql_error(error: rusqlite::Error) -> io::Result<String> {
-    use ErrorCode::{ConstraintViolation, TooBig, TypeMismatch, Unknown};
+    use ErrorCode::{ConstraintViolation, InternalMalfunction, TooBig, TypeMismatch, Unknown};
     match error.sqlite_error_code() {
-        // `Unknown` is `SQLITE_ERROR`, which stands for invalid SQL.
-        None | Some(Unknown | ConstraintViolation | TooBig | TypeMismatch) => Ok(error.to_string()),
+        // `Unknown` stands for invalid SQL, and `InternalMalfunction` for a query without a plan.
+        None
+        | Some(Unknown | InternalMalfunction | ConstraintViolation | TooBig | TypeMismatch) => {
+            Ok(error.to_string())
+        }
         Some(_) => Err(io_error(error)),
     }
 }
 
-/// Selects the library's reaction: it waits for disk space, repairs corruption, or else stops.
+/// Selects the library's reaction: it waits for disk space, file descriptors or memory, repairs
+/// corruption, or else stops.
 pub fn io_error(error: rusqlite::Error) -> io::Error {
     match error.sqlite_error_code() {
         Some(ErrorCode::DiskFull) => io::Error::new(ErrorKind::StorageFull, error),
+        Some(ErrorCode::CannotOpen | ErrorCode::OutOfMemory) => {
+            io::Error::new(ErrorKind::QuotaExceeded, error)
+        }
         Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => {
             io::Error::new(ErrorKind::InvalidData, error)
         }

@@ -7,27 +7,36 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use littleraft::Context;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_test_support::seeds;
 use littleraft_testing::{App, Test};
+use rusqlite::{OpenFlags, ffi};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use crate::sql::{Response, Statement, Value};
+use crate::json::Request;
+use crate::sql::{self, Output, Response, Statement, Value};
 use crate::store::Database;
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
-fn statements(sql: &[&str]) -> Vec<Statement> {
+pub fn statements(sql: &[&str]) -> Vec<Statement> {
     let statement = |sql: &&str| Statement { sql: sql.to_string(), params: Vec::new() };
     sql.iter().map(statement).collect()
 }
 
-fn rows(database: &Database, sql: &str) -> Vec<Vec<Value>> {
+pub fn rows(database: &Database, sql: &str) -> Vec<Vec<Value>> {
     let response = database.view().unwrap().query(&statements(&[sql]));
     response.unwrap().unwrap().remove(0).rows
 }
 
+/// Returns the rows as a client receives them.
+fn to_json(output: &Output) -> String {
+    let json = serde_json::to_string(output).unwrap();
+    json.strip_circumfix(r#"{"rows":"#, r#","changes":0}"#).unwrap().into()
+}
+
 /// Returns all that SQL can observe of a database with the table `t`, including its page layout.
-fn dump(database: &Database) -> Vec<Vec<Value>> {
+pub fn dump(database: &Database) -> Vec<Vec<Value>> {
     let mut dump = rows(database, "SELECT * FROM sqlite_schema");
     if !dump.is_empty() {
         dump.extend(rows(database, "SELECT rowid, * FROM t"));
@@ -65,8 +74,28 @@ impl Fixture {
     }
 
     fn execute(&mut self, sql: &[&str]) -> Response {
+        let response = self.apply(sql);
+        self.commit();
+        response
+    }
+
+    fn apply(&mut self, sql: &[&str]) -> Response {
         let context = Context::new(1, UNIX_EPOCH);
         self.database.apply(statements(sql), &context).unwrap()
+    }
+
+    fn commit(&mut self) {
+        self.database.commit(LogId::new(1, 1), &LibraryState::default()).unwrap();
+    }
+
+    /// Passes a parameter through the request, the log, SQLite and the response.
+    fn echo(&self, parameter: &str) -> Result<String, String> {
+        let json = format!(r#"[{{"sql": "SELECT ?", "params": [{parameter}]}}]"#);
+        let Request(request) = serde_json::from_str(&json).map_err(|error| error.to_string())?;
+        let encoding = Database::COMMAND_ENCODING;
+        let decoded = encoding.decode(&encoding.encode(&request).unwrap()).unwrap();
+        let outputs = self.database.view().unwrap().query(&decoded).unwrap()?;
+        Ok(to_json(&outputs[0]).strip_circumfix("[[", "]]").unwrap().into())
     }
 
     /// Checks that the statements fail with this message, and roll back an earlier write.
@@ -83,7 +112,7 @@ impl Fixture {
 #[tokio::test(start_paused = true)]
 async fn transactions_survive_random_faults() {
     let app = App::with(|builder, _| builder.start_durable(Database::open));
-    let test = Test::new(app).seeds(1..=3);
+    let test = Test::new(app).seeds(seeds(2));
     test.run(async |cluster| {
         let setup = ["CREATE TABLE t (id UNIQUE, amount)", "INSERT INTO t VALUES ('sum', 0)"];
         let created = cluster.replica(1).propose(statements(&setup)).await;
@@ -95,7 +124,7 @@ async fn transactions_survive_random_faults() {
             let request = statements(&[update, &format!("INSERT INTO t VALUES ({id}, 1)")]);
             let mut may_be_applied = false;
             while let Err((status, message)) =
-                crate::execute(State(cluster.any().await), Json(request.clone())).await
+                crate::execute(State(cluster.any().await), Json(Request(request.clone()))).await
             {
                 if status == StatusCode::BAD_REQUEST {
                     assert!(may_be_applied && message.contains("UNIQUE"), "{message}");
@@ -120,8 +149,9 @@ async fn isolated_leader_serves_no_queries() {
     let test = Test::new(app);
     test.run(async |cluster| {
         let leader = cluster.leader().await;
-        let query =
-            || crate::query(State(cluster.replica(leader)), Json(statements(&["SELECT 1"])));
+        let query = || {
+            crate::query(State(cluster.replica(leader)), Json(Request(statements(&["SELECT 1"]))))
+        };
         assert!(query().await.is_ok());
         cluster.isolate(leader);
         assert_eq!(query().await.unwrap_err().0, StatusCode::SERVICE_UNAVAILABLE);
@@ -145,14 +175,194 @@ fn database_passes_the_conformance_check() {
 
 #[test]
 fn parameters_round_trip() {
-    let json = r#"[{"sql": "SELECT ?, ?, ?, ?, ?", "params": [null, -1, 0.5, "é", [0, 255]]}]"#;
-    let request: Vec<Statement> = serde_json::from_str(json).unwrap();
-    let encoding = Database::COMMAND_ENCODING;
-    let decoded = encoding.decode(&encoding.encode(&request).unwrap()).unwrap();
     let fixture = Fixture::new();
-    let outputs = fixture.database.view().unwrap().query(&decoded).unwrap();
-    let json = serde_json::to_string(&outputs.unwrap()).unwrap();
-    assert_eq!(json, r#"[{"rows":[[null,-1,0.5,"é",[0,255]]],"changes":0}]"#);
+    let integers = ["-1", "9223372036854775807", "-9223372036854775808"];
+    let others = ["null", "0.5", "1.0", "-0.0", r#""é\u0000é""#, r#""""#, "[0,255]", "[]"];
+    for json in integers.into_iter().chain(others) {
+        assert_eq!(fixture.echo(json).unwrap(), json);
+    }
+}
+
+#[test]
+fn floats_keep_all_their_digits() {
+    let fixture = Fixture::new();
+    let mut random = fastrand::Rng::with_seed(1);
+    let numbers = (0..100).map(|_| random.f64() * 1000.0);
+    for number in numbers.chain([f64::MAX, f64::MIN_POSITIVE, 5e-324]) {
+        assert_eq!(fixture.echo(&format!("{number:e}")).unwrap().parse(), Ok(number));
+    }
+}
+
+#[test]
+fn numbers_out_of_range_are_rejected() {
+    let fixture = Fixture::new();
+    for json in ["9223372036854775808", "-9223372036854775809", "18446744073709551617", "1e400"] {
+        assert!(fixture.echo(json).unwrap_err().contains("out of range"), "{json}");
+    }
+}
+
+#[test]
+fn infinity_round_trips() {
+    let mut fixture = Fixture::new();
+    let outputs = fixture.execute(&["SELECT 1e308 * 10, -1e308 * 10"]).unwrap();
+    assert_eq!(to_json(&outputs[0]), "[[9e999,-9e999]]");
+    for json in ["9e999", "-9e999"] {
+        assert_eq!(fixture.echo(json).unwrap(), json);
+    }
+}
+
+#[test]
+fn invalid_text_is_not_altered() {
+    Fixture::new().assert_rejected(&["SELECT CAST(x'ff' AS TEXT)"], "not valid UTF-8");
+}
+
+#[test]
+fn nul_does_not_truncate_a_statement() {
+    Fixture::new().assert_rejected(&["DELETE FROM t\0 WHERE x = 7"], "NUL");
+}
+
+#[test]
+fn unreadable_definitions_are_not_corruption() {
+    let mut fixture = Fixture::new();
+    for sql in [
+        "CREATE TABLE IF NOT EXISTS if (name, mtu)",
+        "CREATE INDEX IF NOT EXISTS if ON t (x)",
+        "CREATE TRIGGER IF NOT EXISTS if AFTER INSERT ON t BEGIN SELECT 1; END",
+    ] {
+        fixture.assert_rejected(&[sql], "quote");
+    }
+    fixture.execute(&[r#"CREATE TABLE IF NOT EXISTS "if" (name, mtu)"#]).unwrap();
+}
+
+/// `dbstat` reports a long argument as a lack of memory.
+#[test]
+fn virtual_tables_cannot_stop_a_write() {
+    let name = "WITH RECURSIVE n(s) AS (SELECT char(39) UNION ALL SELECT s || s FROM n LIMIT 16)";
+    let select = format!("{name} SELECT * FROM dbstat WHERE name = (SELECT max(s) FROM n)");
+    let mut fixture = Fixture::new();
+    fixture.assert_rejected(&[&select], "no such table");
+    fixture.assert_rejected(&["SELECT * FROM pragma_database_list"], "no such table");
+}
+
+/// It would exist only in the connection, until the replica restarts.
+#[test]
+fn temporary_trigger_is_rejected() {
+    let trigger = "CREATE TRIGGER temp.r AFTER INSERT ON t BEGIN DELETE FROM t; END";
+    Fixture::new().assert_rejected(&[trigger], "is not allowed");
+}
+
+/// One replica applies random batches on a long-lived connection, and the other one restarts after
+/// each command.
+#[test]
+fn batches_and_restarts_affect_no_result() {
+    let large =
+        format!("INSERT INTO t VALUES ('{}' || (SELECT count(*) FROM t))", "x".repeat(5_000));
+    let choices = [
+        "INSERT INTO t SELECT count(*) + 1 FROM t",
+        "INSERT INTO t VALUES (NULL) RETURNING rowid",
+        "INSERT OR FAIL INTO t VALUES (NULL), (1)",
+        "INSERT OR ROLLBACK INTO t VALUES (NULL), (1)",
+        "REPLACE INTO t VALUES (9)",
+        "DELETE FROM t WHERE rowid % 3 = 0",
+        &large,
+        "CREATE TRIGGER r AFTER INSERT ON t BEGIN DELETE FROM t WHERE x = 2; END",
+        "DROP TRIGGER r",
+        "CREATE TABLE u (x REFERENCES t (x) DEFERRABLE INITIALLY DEFERRED)",
+        "INSERT INTO u VALUES (-1)",
+        "DELETE FROM u",
+        "DROP TABLE u",
+        "PRAGMA foreign_keys = OFF",
+    ];
+    for seed in seeds(1) {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let [mut batching, mut restarting] = [Fixture::new(), Fixture::new()];
+        for _ in 0..20 {
+            for _ in 0..random.u8(1..10) {
+                let sql: Vec<_> =
+                    (0..random.u8(1..=2)).map(|_| random.choice(choices).unwrap()).collect();
+                assert_eq!(batching.apply(&sql), restarting.execute(&sql), "seed {seed}: {sql:?}");
+                restarting.database = Database::open(restarting.dir.path()).unwrap();
+            }
+            batching.commit();
+            assert_eq!(batching.database, restarting.database, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn later_command_cannot_satisfy_a_deferred_key() {
+    let mut fixture = Fixture::new();
+    fixture.apply(&["CREATE TABLE u (x REFERENCES t (x) deferrable initially deferred)"]).unwrap();
+    assert!(fixture.apply(&["INSERT INTO u VALUES (2)"]).unwrap_err().contains("FOREIGN KEY"));
+    fixture.execute(&["INSERT INTO t VALUES (2)"]).unwrap();
+    assert_eq!(rows(&fixture.database, "SELECT count(*) FROM u"), [[Value::Integer(0)]]);
+}
+
+#[test]
+fn reused_connections_follow_the_schema() {
+    let mut fixture = Fixture::new();
+    let mut snapshot = Vec::new();
+    fixture.database.snapshot().unwrap().write_to(&mut snapshot).unwrap();
+    assert_eq!(rows(&fixture.database, "SELECT * FROM t"), [[Value::Integer(1)]]);
+
+    fixture.execute(&["DROP TABLE t", "CREATE TABLE t (x, y)"]).unwrap();
+    fixture.execute(&["INSERT INTO t VALUES (2, 3)"]).unwrap();
+    assert_eq!(rows(&fixture.database, "SELECT * FROM t"), [[2, 3].map(Value::Integer)]);
+
+    fixture.database.restore(&mut &snapshot[..]).unwrap();
+    assert_eq!(rows(&fixture.database, "SELECT * FROM t"), [[Value::Integer(1)]]);
+    fixture.execute(&["INSERT INTO t VALUES (2)"]).unwrap();
+}
+
+#[test]
+fn step_limit_shrinks_as_rows_grow() {
+    let mut fixture = Fixture::new();
+    let rows = |count, bytes| {
+        format!("{ENDLESS} INSERT INTO u SELECT '{}' FROM n LIMIT {count}", "x".repeat(bytes))
+    };
+    fixture.execute(&["CREATE TABLE u (x)", &rows(20_000, 1)]).unwrap();
+    fixture.execute(&[&rows(100, 9_000)]).unwrap();
+    fixture.assert_rejected(&[&rows(20_000, 9_000)], "the request is too long");
+}
+
+#[test]
+fn steps_of_short_statements_count() {
+    let mut fixture = Fixture::new();
+    let large = format!("SELECT length(replace('{0}', 'x', '{0}'))", "x".repeat(250));
+    let mut sql = vec!["UPDATE t SET x = x"; 2_000];
+    sql.insert(0, &large);
+    fixture.assert_rejected(&sql, "the request is too long");
+}
+
+#[test]
+fn large_table_can_get_an_index() {
+    let mut fixture = Fixture::new();
+    let fill = format!("{ENDLESS} INSERT INTO u SELECT i FROM n LIMIT 30000");
+    let double = "INSERT INTO u SELECT x FROM u";
+    for sql in ["CREATE TABLE u (x)", &fill, double, double] {
+        fixture.execute(&[sql]).unwrap();
+    }
+    fixture.execute(&["CREATE INDEX i ON u (x)"]).unwrap();
+    fixture.assert_rejected(&["REINDEX"], "the request is too long");
+    assert_eq!(rows(&fixture.database, "SELECT count(*) FROM u"), [[Value::Integer(120_000)]]);
+}
+
+/// Without this setting, a sync on macOS leaves the data in the disk's cache.
+#[test]
+fn connections_use_fullfsync() {
+    let fixture = Fixture::new();
+    let connection = sql::connect(&fixture.dir.path().join("data.db"), OpenFlags::default());
+    let is_on = connection.unwrap().pragma_query_value(None, "fullfsync", |row| row.get(0));
+    assert_eq!(is_on, Ok(true));
+}
+
+/// The library retries `apply`, `commit` and `restore` after this kind of error.
+#[test]
+fn lack_of_files_or_memory_is_retried() {
+    for code in [ffi::SQLITE_CANTOPEN, ffi::SQLITE_NOMEM] {
+        let error = sql::io_error(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None));
+        assert_eq!(error.kind(), ErrorKind::QuotaExceeded);
+    }
 }
 
 #[test]
@@ -223,7 +433,6 @@ fn other_sources_of_divergence_are_rejected() {
         "SELECT json_array(1)",
         "CREATE VIRTUAL TABLE u USING fts5 (x)",
         "PRAGMA user_version = 0",
-        "SELECT * FROM pragma_database_list",
         "EXPLAIN SELECT 1",
         "ANALYZE",
         "COMMIT",
@@ -292,6 +501,7 @@ fn applied_index_survives_a_restart_but_not_a_restore() {
     let context = Context::new(index, UNIX_EPOCH);
     database.apply(statements(&["DELETE FROM t"]), &context).unwrap().unwrap();
     database.commit(LogId::new(index, 1), &LibraryState::default()).unwrap();
+    database.sync().unwrap();
     let mut snapshot = Vec::new();
     database.snapshot().unwrap().write_to(&mut snapshot).unwrap();
     drop(database);
@@ -307,6 +517,7 @@ fn applied_index_survives_a_restart_but_not_a_restore() {
 fn corruption_is_not_a_response() {
     let Fixture { mut database, dir } = Fixture::new();
     database.commit(LogId::new(1, 1), &LibraryState::default()).unwrap();
+    database.sync().unwrap();
     drop(database);
     let path = dir.path().join("data.db");
     let mut file = File::options().write(true).open(&path).unwrap();
