@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use littleraft::Context;
+use littleraft::config::Config;
 use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -74,7 +75,7 @@ impl RawStateMachine for Volatile {
 impl DurableStateMachine for Volatile {
     fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         self.database.commit(position, library)?;
-        // The operating system writes some transactions by itself.
+        // The operating system writes some transactions before they are synced.
         if position.index.is_multiple_of(7) { self.survive() } else { Ok(()) }
     }
 
@@ -99,7 +100,12 @@ impl DurableStateMachine for Volatile {
 /// No request is retried, so a number that is missing or repeated is the database's fault.
 #[tokio::test(start_paused = true)]
 async fn transactions_survive_power_cuts() {
-    let app = App::with(|builder, _| builder.start_durable(Volatile::open));
+    let app = App::with(|builder, _| {
+        // By default, a test syncs after each commit, so that a power cut would lose none.
+        let mut config = Config::default();
+        config.retained_entries = Some(10);
+        builder.config(config).start_durable(Volatile::open)
+    });
     let test = Test::new(app).seeds(seeds(2));
     test.run(async |cluster| {
         let created = cluster.replica(1).propose(statements(&["CREATE TABLE t (x)"])).await;

@@ -189,7 +189,7 @@ impl Session {
             // SQLite would ignore the rest.
             return Err(rejected("a NUL character is not allowed"));
         }
-        // Virtual tables keep state in the connection, and have error codes of their own.
+        // Virtual tables keep state in the connection, and can report bad input as a fault.
         let mut flags = PrepFlags::empty();
         flags.set(PrepFlags::SQLITE_PREPARE_NO_VTAB, !self.is_read_only);
         let prepared = self.connection.prepare_with_flags(sql, flags)?;

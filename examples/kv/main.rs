@@ -105,7 +105,7 @@ async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error
 async fn put_key(State(replica): Service, Path(key): Path<String>, value: String) -> Response<()> {
     replica.propose((key, value)).await.map_err(|error| match error {
         ProposeError::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
-        // A write is idempotent, so an unknown outcome needs no status of its own.
+        // A write is idempotent, so the client can also retry after an unknown outcome.
         _ => unavailable(error),
     })
 }

@@ -126,7 +126,12 @@ fn values(store: &Store) -> Vec<Option<String>> {
 
 #[tokio::test(start_paused = true)]
 async fn acknowledged_writes_survive_random_faults() {
-    let app = App::with(|builder, disk| builder.start_any(move || open_on(&*disk).unwrap()));
+    let app = App::with(|builder, disk| {
+        // By default, a test syncs after each commit, so that a power cut would lose none.
+        let mut config = Config::default();
+        config.retained_entries = Some(10);
+        builder.config(config).start_any(move || open_on(&*disk).unwrap())
+    });
     let test = Test::new(app.compare(values)).seeds(seeds(3));
     test.run(async |cluster| {
         cluster.inject_faults();

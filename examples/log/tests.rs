@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use littleraft::Context;
+use littleraft::config::Config;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 use littleraft_test_support::seeds;
 use littleraft_testing::{App, Test, TestCluster};
@@ -17,7 +18,12 @@ use crate::store::{Batch, Command, Log, Rejection};
 const BATCHES: u64 = 30;
 
 fn app() -> App<Log> {
-    App::with(|builder, _| builder.start_durable(open_after_power_cut))
+    App::with(|builder, _| {
+        // By default, a test syncs after each commit, so that a power cut would lose none.
+        let mut config = Config::default();
+        config.retained_entries = Some(10);
+        builder.config(config).start_durable(open_after_power_cut)
+    })
 }
 
 /// A crash on the real disk loses nothing, so this destroys the records after the manifest's end.
