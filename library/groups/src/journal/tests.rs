@@ -21,7 +21,8 @@ const SMALL_TRIM_BYTES: usize = 4 << 10;
 /// The entry of a group at `index`. A few are too large for the journal.
 fn entry(group: u64, index: u64) -> Entry {
     let hash = mix(index * GROUPS + group);
-    let payload = vec![hash as u8; if hash % 50 == 0 { 33 << 10 } else { hash as usize % 600 }];
+    let payload =
+        vec![hash as u8; if hash.is_multiple_of(50) { 33 << 10 } else { hash as usize % 600 }];
     let (position, checksum) = (LogId::new(index, 1), crc32c::crc32c(&payload));
     let kind = EntryKind::Command;
     Entry { position, proposal: 0, kind, time: 0, checksum, payload: payload.into() }
@@ -33,7 +34,7 @@ fn write(group: u64, index: u64) -> Write {
     Write {
         id: 0,
         hard_state: HardState { current_term: index, ..HardState::default() },
-        base: (index > 20 && index % 7 == 0).then(|| base(index - 20).into()),
+        base: (index > 20 && index.is_multiple_of(7)).then(|| base(index - 20).into()),
         entries: [entry(group, index)].into(),
     }
 }

@@ -17,6 +17,8 @@ const MIN_SAMPLES: usize = 10;
 const MAX_SAMPLES: usize = 30;
 /// The number of samples that outweigh an outlier.
 const RECENT_SAMPLES: usize = 3;
+/// A sync that spans samples is too slow to wait for others that confirm it.
+const STALLED_SYNC: Duration = Duration::from_secs(1);
 /// A smaller difference between two hosts is ignored.
 const MARGIN: Duration = Duration::from_millis(20);
 
@@ -59,7 +61,10 @@ impl Latency {
         if self.samples_without_sync >= MIN_SAMPLES {
             return Duration::ZERO;
         }
-        self.syncs.into_iter().min().unwrap_or_default()
+        match self.syncs {
+            [last, ..] if last >= STALLED_SYNC => last,
+            syncs => syncs.into_iter().min().unwrap_or_default(),
+        }
     }
 
     /// Returns the latency by which this host is judged as the target of a transfer: the current one,
