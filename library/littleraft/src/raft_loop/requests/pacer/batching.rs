@@ -15,10 +15,8 @@ use littleraft_core::Instant;
 
 /// The maximum time between two batches, so that a stalled disk does not hold up commands.
 const DELAY_MAX: Duration = Duration::from_millis(5);
-/// The number of commands at which a batch is full.
-const COMMANDS_MAX: usize = 1024;
-/// The number of callers above which two overlapping batches are faster than a single one.
-const CALLERS_MAX: usize = 256;
+/// The number of commands at which a batch is full, because overlapping batches are then faster.
+const COMMANDS_MAX: usize = 256;
 /// The maximum number of batches between two attempts to wait for the callers.
 const SKIPS_MAX: u32 = 63;
 /// The size above which a command gains more from pipelining than from batching.
@@ -61,7 +59,7 @@ impl BatchTimer {
     /// Records that the previous batch is committed, and the number of its and the next commands.
     /// Their `callers` get half of that batch's time to return.
     pub(super) fn record_commit(&mut self, now: Instant, callers: usize) {
-        self.callers = Some(if self.skips == 0 && callers <= CALLERS_MAX { callers } else { 0 });
+        self.callers = Some(if self.skips == 0 { callers.min(COMMANDS_MAX) } else { 0 });
         self.skips = self.skips.saturating_sub(1);
         self.deadline = now + (now.min(self.deadline) - self.started_at) / 2;
     }
