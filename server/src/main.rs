@@ -6,6 +6,8 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use littleraft_cli::client::{self, ClientCommand, ClientError, Connection};
@@ -62,7 +64,10 @@ fn main() -> ExitCode {
     };
     let connection = &cli.connection;
     match cli.command {
-        Command::Serve(args) => exit_code(serve::serve(&args), ServeError::exit_code),
+        Command::Serve(args) => {
+            thread::spawn(release_memory);
+            exit_code(serve::serve(&args), ServeError::exit_code)
+        }
         Command::Recover(args) => exit_code(recover::run(&args), RecoverError::exit_code),
         Command::Client(command) => {
             exit_code(client::run(connection, command), ClientError::exit_code)
@@ -72,6 +77,14 @@ fn main() -> ExitCode {
         }
         Command::Completion(args) => exit_code(manual::print_completions(command, &args), failure),
         Command::Manual(args) => exit_code(manual::write_manual(command, &args), failure),
+    }
+}
+
+/// By itself, mimalloc returns memory only during later allocations, which an idle server lacks.
+fn release_memory() {
+    loop {
+        thread::sleep(Duration::from_secs(1));
+        mimalloc::collect(false);
     }
 }
 
