@@ -28,13 +28,16 @@ pub(crate) fn check_commits(
     let deadline = world.now + 300 * SECOND;
     let mut since = world.now;
     let mut length = 0;
+    // A raised timeout falls with the next leader, which must not shorten the wait in retrospect.
+    let mut timeout = 0;
     while world.clients.counts.applied == before {
         let shortest = shortest_log(world, healthy);
         if shortest > length {
             since = world.now;
             length = shortest;
         }
-        if world.now > deadline.min(since + 20 * world.effective_timeout()) {
+        timeout = world.effective_timeout().max(timeout);
+        if world.now > deadline.min(since + 20 * timeout) {
             // A membership change in progress may have changed the quorum.
             if !world.checks.can_make_progress(|id| healthy.contains(&id)) {
                 return Ok(());
