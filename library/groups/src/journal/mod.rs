@@ -8,7 +8,6 @@ mod replay;
 mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -20,7 +19,7 @@ use self::replay::replay;
 use crate::directory::Directory;
 use crate::error::Error;
 
-/// The growth of the journal after which all logs write their batches, so that it can drop them.
+/// The maximum growth of the journal before all logs write their batches, so that it can drop them.
 pub(crate) const TRIM_BYTES: usize = 64 << 20;
 /// The interval at which the journal records its end, and checks whether a trim is due.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -95,6 +94,7 @@ fn create(
     let tasks = [
         (TaskKind::Journal, write(journal.clone(), host.clone()).boxed()),
         (TaskKind::Maintenance, maintain(journal.clone(), host.clone()).boxed()),
+        (TaskKind::Maintenance, trim(journal.clone(), host.clone()).boxed()),
     ];
     let started = tasks.into_iter().try_for_each(|(kind, task)| host.spawn_worker(kind, task));
     started.inspect_err(|_| journal.close()).map_err(|_| Error::Stopped)?;
@@ -113,25 +113,25 @@ async fn write(journal: Arc<Journal>, host: Arc<dyn Host>) {
 }
 
 async fn maintain(journal: Arc<Journal>, host: Arc<dyn Host>) {
-    // A trim takes an fsync for each log, so it must not delay the journal's own checkpoints.
-    let is_trimming = Arc::new(AtomicBool::new(false));
     while !journal.is_closed() {
         close_on_failure(&journal, journal.maintain());
-        if journal.is_trim_due() && !is_trimming.swap(true, Ordering::Relaxed) {
-            let task = trim(journal.clone(), host.clone(), is_trimming.clone());
-            // This fails only if the host has stopped.
-            drop(host.spawn_worker(TaskKind::Maintenance, task.boxed()));
-        }
         host.sleep_until(host.monotonic() + MAINTENANCE_INTERVAL).await;
     }
 }
 
-async fn trim(journal: Arc<Journal>, host: Arc<dyn Host>, is_trimming: Arc<AtomicBool>) {
-    if let Err(error) = journal.trim() {
-        tracing::warn!(%error, "the journal keeps its copies");
-        host.sleep_until(host.monotonic() + TRIM_BACKOFF).await;
+/// A trim takes fsyncs for each log, so it has its own task, and does not delay a checkpoint.
+async fn trim(journal: Arc<Journal>, host: Arc<dyn Host>) {
+    while !journal.is_closed() {
+        let trimmed = if journal.is_trim_due() { journal.trim() } else { Ok(()) };
+        let delay = match trimmed {
+            Ok(()) => MAINTENANCE_INTERVAL,
+            Err(error) => {
+                tracing::warn!(%error, "the journal keeps its copies");
+                TRIM_BACKOFF
+            }
+        };
+        host.sleep_until(host.monotonic() + delay).await;
     }
-    is_trimming.store(false, Ordering::Relaxed);
 }
 
 /// A failed write or fsync is never retried, because the page cache cannot be trusted.

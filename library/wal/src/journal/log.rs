@@ -53,7 +53,8 @@ impl Wal {
     fn set_mark(&self, mark: Option<Mark>) -> Result<(), Error> {
         let mut maintenance = self.shared.maintenance.lock();
         self.shared.check_open()?;
-        maintenance.manifest.set_mark(mark).map_err(|error| self.shared.fail(error))
+        let listed = maintenance.manifest.listed();
+        maintenance.manifest.change_mark(listed, mark).map_err(|error| self.shared.fail(error))
     }
 
     /// Like [`append`](Self::append), but lets the journal make the writes durable if possible.

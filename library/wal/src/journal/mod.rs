@@ -34,6 +34,9 @@ use crate::wal::{Options, Wal};
 /// The journal takes no copies beyond this multiple of the size at which it is trimmed. That also
 /// limits the memory of the unwritten batches.
 const LIMIT_FACTOR: usize = 4;
+/// The growth per log after which a trim is due. A trim costs two fsyncs per log, so a journal with
+/// few logs can stay short, which shortens its replay.
+const TRIM_BYTES_PER_LOG: usize = 512 << 10;
 const FIRST_SEGMENT_BYTES: u64 = 128 << 10;
 /// The term of all entries.
 const TERM: u64 = 1;
@@ -90,7 +93,7 @@ impl Drop for Commit {
 /// The methods for the owner.
 impl Journal {
     /// Creates a journal in `dir`, which must not exist, with an `id` that is never used again. A
-    /// trim is due whenever it has grown by `trim_bytes`.
+    /// trim is due at the latest when it has grown by `trim_bytes`.
     ///
     /// # Errors
     ///
@@ -181,7 +184,8 @@ impl Journal {
     /// Returns whether the journal has grown enough for a [trim](Self::trim), or has no space left.
     pub fn is_trim_due(&self) -> bool {
         let state = self.state.lock();
-        state.bytes >= self.trim_bytes || state.is_disk_full
+        let limit = self.trim_bytes.min(state.logs.len().max(1) * TRIM_BYTES_PER_LOG);
+        state.bytes >= limit || state.is_disk_full
     }
 
     /// Makes all logs complete without the present copies, and then drops those.

@@ -128,7 +128,7 @@ impl<'a> MarkedLog<'a> {
         // Without the copies, only a checkpoint distinguishes their corruption from a torn write.
         let listed = self.manifest.listed();
         let synced = extents.iter().map(Extent::end).fold(listed.synced, LogOffset::max);
-        Ok(self.manifest.remove_mark(SegmentList { synced, ..listed })?)
+        Ok(self.manifest.change_mark(SegmentList { synced, ..listed }, None)?)
     }
 
     /// Writes and syncs the extents of one segment. If that is missing or truncated, it has either
@@ -150,19 +150,18 @@ impl<'a> MarkedLog<'a> {
     ///
     /// Fails on an I/O error, after which the call can be repeated.
     pub fn release(mut self, running: Option<&Journal>) -> Result<(), Error> {
-        match (self.manifest.mark(), running) {
+        let mark = match (self.manifest.mark(), running) {
             (Some(mark), Some(journal)) if mark.journal == journal.id => {
                 let log = journal.state.lock().logs.get(&mark.log).cloned();
                 log.map_or(Ok(()), |log| log.unwritten.sync())?;
                 journal.forget(mark.log);
+                None
             }
             (Some(Mark { is_lost: true, .. }), _) => return Ok(()),
-            (Some(mark), _) => {
-                return Ok(self.manifest.set_mark(Some(Mark { is_lost: true, ..mark }))?);
-            }
-            (None, _) => {}
-        }
-        Ok(self.manifest.set_mark(None)?)
+            (Some(mark), _) => Some(Mark { is_lost: true, ..mark }),
+            (None, _) => None,
+        };
+        Ok(self.manifest.change_mark(self.manifest.listed(), mark)?)
     }
 }
 

@@ -189,6 +189,17 @@ fn trim_drops_only_the_copies_that_the_segments_have() {
 }
 
 #[test]
+fn journal_with_few_logs_is_trimmed_early() {
+    let disk = Arc::<TestDisk>::default();
+    let journal = Journal::create(disk.clone(), JOURNAL.as_ref(), 1, 64 << 20).unwrap();
+    let mut wal = join(&disk, "a", &journal);
+    append(&mut wal, &journal, 1..=100);
+    assert!(!journal.is_trim_due());
+    append(&mut wal, &journal, 101..=4000);
+    assert!(journal.is_trim_due());
+}
+
+#[test]
 fn size_of_the_journal_is_bounded() {
     let (disk, journal, mut wal) = joined();
     let journal_bytes = || {
