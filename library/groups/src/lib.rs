@@ -44,7 +44,8 @@
 //! - A group caches 128 KiB of entries, and has up to 1 MiB in flight to each follower.
 //! - Its log files are preallocated, and grow from 128 KiB to 4 MiB each.
 //! - Busy groups with at least three voters share their fsyncs through a journal, unless they set
-//!   their own `disk` or turn off self-healing. It takes about 200 MiB of disk space under load, and up to 256 MiB of memory.
+//!   their own `disk` or turn off self-healing. It takes about 200 MiB of disk space under load, and
+//!   up to 256 MiB of memory.
 //! - A host needs 256 file descriptors, 16 per group, and one more for each 4 MiB of a log beyond
 //!   about 32 MiB. It rejects a group whose first 16 would exceed the hard limit (`ulimit -Hn`).
 //! - If only one group's leader fails, the failover can take the full election timeout of 3 s.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::{GroupListener, GroupSettings, SharedLimits};
+use littleraft::internal::{GroupSettings, SharedLimits};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
@@ -291,11 +291,11 @@ impl<M: RawStateMachine> Replicas<M> {
             limits: self.limits.clone(),
             tuning: limits::tuning(),
             data_dir: self.directory.data_dir(group),
-            listener: GroupListener { group, listener: self.observer.clone() },
             disk: self.platform.disk.clone(),
             journal: self.node.journal.running(),
         };
-        builder.group(settings).timing(limits::TIMING)
+        let observer = self.observer.clone();
+        builder.group(settings).timing(limits::TIMING).observer(move |event| observer(group, event))
     }
 }
 

@@ -24,7 +24,7 @@ use littleraft::internal::{Clocks, Host, RealHost, Task, TaskKind};
 use littleraft_core::Instant;
 use tracing::{Instrument, Span};
 
-use self::pool::Pool;
+use self::pool::{Kind, Pool};
 use self::timers::Timers;
 pub(crate) use self::wakeups::defer_wakeups;
 
@@ -46,11 +46,11 @@ pub(crate) struct Runtime {
 impl Runtime {
     pub(crate) fn start(threads: usize) -> io::Result<Arc<Self>> {
         let runtime = Arc::new(Self {
-            raft: (0..threads).map(|_| Pool::with_rounds("groups-raft")).collect(),
+            raft: (0..threads).map(|_| Pool::new("groups-raft", Kind::Rounds)).collect(),
             next_raft: AtomicUsize::new(0),
-            apply: Pool::new("groups-apply", threads),
-            disk: Pool::new("groups-disk", DISK_THREADS.max(threads)),
-            journal: Pool::with_rounds("groups-journal"),
+            apply: Pool::new("groups-apply", Kind::Threads(threads)),
+            disk: Pool::new("groups-disk", Kind::Threads(DISK_THREADS.max(threads))),
+            journal: Pool::new("groups-journal", Kind::Rounds),
             timers: Arc::default(),
         });
         runtime.pools().try_for_each(Pool::start)?;

@@ -41,9 +41,15 @@ pub(super) fn request_blocking() -> bool {
     WANTS_TO_BLOCK.get()
 }
 
+pub(super) enum Kind {
+    /// One thread, which runs the queued tasks as one round, and only then wakes other threads.
+    Rounds,
+    /// This many threads, each of which takes one task at a time.
+    Threads(usize),
+}
+
 pub(super) struct Pool {
     name: &'static str,
-    /// Whether its only thread runs the queued tasks as one round, and defers their wakeups.
     runs_rounds: bool,
     /// The number of threads that the pool starts without waiting.
     size: usize,
@@ -69,15 +75,13 @@ impl State {
 }
 
 impl Pool {
-    pub(super) fn new(name: &'static str, size: usize) -> Arc<Self> {
+    pub(super) fn new(name: &'static str, kind: Kind) -> Arc<Self> {
         let (state, has_task, has_backlog) = Default::default();
-        Arc::new(Self { name, runs_rounds: false, size, state, has_task, has_backlog })
-    }
-
-    /// Returns a pool of one thread, which wakes other threads only after each round of tasks.
-    pub(super) fn with_rounds(name: &'static str) -> Arc<Self> {
-        let (state, has_task, has_backlog) = Default::default();
-        Arc::new(Self { name, runs_rounds: true, size: 1, state, has_task, has_backlog })
+        let (runs_rounds, size) = match kind {
+            Kind::Rounds => (true, 1),
+            Kind::Threads(size) => (false, size),
+        };
+        Arc::new(Self { name, runs_rounds, size, state, has_task, has_backlog })
     }
 
     /// Returns whether the caller is in a round of this pool.
@@ -234,7 +238,7 @@ mod tests {
 
     #[test]
     fn pool_grows_for_tasks_that_block_briefly() {
-        let pool = Pool::new("test", 1);
+        let pool = Pool::new("test", Kind::Threads(1));
         pool.start().unwrap();
         // A task starts in every interval, even on a busy host.
         pool.grow_after(Duration::from_millis(200)).unwrap();

@@ -17,43 +17,24 @@ pub(crate) type Listener = Arc<dyn Fn(&Event) + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct Observer {
     id: ReplicaId,
-    group: Option<GroupListener>,
     listeners: Arc<[Listener]>,
 }
 
-/// Passes the events of a group to its host. All groups share the function, so that it stays cached.
-#[derive(Clone)]
-pub struct GroupListener {
-    /// The id of the group.
-    pub group: u64,
-    /// Receives that id and each event.
-    pub listener: Arc<dyn Fn(u64, &Event) + Send + Sync>,
-}
-
-littleraft_core::impl_debug!(GroupListener { group });
-
 impl Observer {
     /// Creates the observer of replica `id`.
-    pub(crate) fn new(
-        id: ReplicaId,
-        group: Option<GroupListener>,
-        listeners: Vec<Listener>,
-    ) -> Self {
-        Self { id, group, listeners: listeners.into() }
+    pub(crate) fn new(id: ReplicaId, listeners: Vec<Listener>) -> Self {
+        Self { id, listeners: listeners.into() }
     }
 
     /// Returns `true` if a listener is installed.
     pub(crate) fn has_listener(&self) -> bool {
-        self.group.is_some() || !self.listeners.is_empty()
+        !self.listeners.is_empty()
     }
 
     /// Logs the event and passes it to the listeners.
     pub(crate) fn emit(&self, event: &Event) {
         self.log(event);
         // A panic has been logged, and there is no request to fail.
-        if let Some(GroupListener { group, listener }) = &self.group {
-            drop(contain_panic("observer", || listener(*group, event)));
-        }
         for listener in self.listeners.iter() {
             drop(contain_panic("observer", || listener(event)));
         }

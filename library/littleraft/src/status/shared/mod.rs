@@ -255,7 +255,7 @@ mod tests {
         let shared = SharedStatus::new(
             id,
             Timing::default(),
-            Observer::new(id, None, Vec::new()),
+            Observer::new(id, Vec::new()),
             Arc::new(RealHost),
             false,
         );
