@@ -254,7 +254,7 @@ fn deeply_nested_input_does_not_overflow_the_stack() {
         let chain = Cell::<Chain>::COMMAND_ENCODING.decode(&nested(b"\x81\xa4Link"));
         let tagged = Cell::<TaggedChain>::COMMAND_ENCODING.decode(&nested(b"\x91"));
         for error in [chain.unwrap_err(), tagged.unwrap_err()] {
-            assert_eq!(error.to_string(), "depth limit exceeded");
+            assert!(error.to_string().starts_with("depth limit exceeded"), "{error}");
         }
     });
 }
@@ -277,7 +277,7 @@ fn deep_newtype_is_not_encoded() {
     with_default_stack(|| {
         let deep = (0..1_000_000).fold(Wrapper(None), |inner, _| Wrapper(Some(inner.into())));
         let error = Cell::<Wrapper>::COMMAND_ENCODING.encode(&deep).unwrap_err();
-        assert_eq!(error.to_string(), "depth limit exceeded");
+        assert!(error.to_string().starts_with("depth limit exceeded"), "{error}");
     });
 }
 

@@ -9,15 +9,14 @@ use std::fmt::Error;
 
 use serde::ser::{self, Serialize};
 
-use super::WRAPPERS_MAX;
+use super::depth::Depth;
 
-/// The nesting limit, which keeps hashing within a thread's stack. Each level of the encoding may
-/// also have a variant.
-const DEPTH_MAX: usize = 512;
+/// The nesting limit. Each level of the encoding may also have a variant.
+const DEPTH_MAX: u16 = 512;
 
 /// Returns the hash of a value, unless it cannot be serialized.
 pub(crate) fn hash(value: &impl Serialize) -> Option<u64> {
-    value.serialize(Hasher { depth: DEPTH_MAX, wrappers: 0 }).ok()
+    value.serialize(Hasher(Depth::new(DEPTH_MAX))).ok()
 }
 
 /// Hashes an ordered pair, by folding a product in half. The constants keep small numbers and text
@@ -46,25 +45,18 @@ const NIL: u64 = 0xc0c0_c0c0_c0c0_c0c0;
 
 /// A serializer whose output is a hash.
 #[derive(Clone, Copy)]
-struct Hasher {
-    /// The number of nesting levels that are left.
-    depth: usize,
-    wrappers: u8,
-}
+struct Hasher(Depth);
 
 impl Hasher {
     #[inline]
     fn begin(self, variant: &str) -> Result<Elements, Error> {
-        let nested = Self { depth: self.depth.checked_sub(1).ok_or(Error)?, wrappers: 0 };
+        let nested = Self(self.0.nested().ok_or(Error)?);
         Ok(Elements { nested, sum: hash_bytes(variant.as_bytes()), key: 0 })
     }
 
     #[inline]
     fn wrapped(self) -> Result<Self, Error> {
-        if self.wrappers == WRAPPERS_MAX {
-            return Err(Error);
-        }
-        Ok(Self { wrappers: self.wrappers + 1, ..self })
+        self.0.wrapped().map(Self).ok_or(Error)
     }
 }
 

@@ -7,11 +7,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::chunks::Chunks;
+use super::depth::Depth;
 use super::{deserialize, serialize};
 use crate::state_machine::raw::Snapshot;
 
 /// The nesting limit of a state.
-const STATE_DEPTH_MAX: usize = 256;
+const STATE_DEPTH_MAX: Depth = Depth::new(256);
 
 /// The snapshot of a [`StateMachine`](crate::StateMachine).
 #[derive(Debug)]
