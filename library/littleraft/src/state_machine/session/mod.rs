@@ -1,6 +1,7 @@
 //! The client side of sessions, which give each command a unique key so that retries can be
 //! detected (Raft §8, thesis §6.3). `table.rs` contains the replicated side.
 
+mod encoded_map;
 pub(crate) mod table;
 
 use std::collections::BTreeSet;
