@@ -1,5 +1,6 @@
 //! A lease that `on_timer` expires has one holder, whatever happens to the cluster and its clocks.
 
+use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use littleraft::{Context, StateMachine};
@@ -121,4 +122,59 @@ async fn timer_does_not_wait_for_the_absence_of_a_former_leader() {
         assert!(remaining(&cluster).await <= 8);
     })
     .await;
+}
+
+/// Handles all due deadlines in one call, or only the first.
+#[derive(Default, Serialize, Deserialize)]
+struct Deadlines {
+    due: VecDeque<SystemTime>,
+    per_call: usize,
+    calls: u32,
+}
+
+impl StateMachine for Deadlines {
+    /// Sets 1,000 deadlines within one second, of which each call handles this many.
+    type Command = usize;
+    type Response = ();
+
+    fn apply(&mut self, per_call: usize, context: &Context) {
+        self.due = (0..1_000).map(|number| context.time + number * SECOND / 1_000).collect();
+        self.per_call = per_call;
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        self.due.front().copied()
+    }
+
+    fn on_timer(&mut self, context: &Context) {
+        self.calls += 1;
+        let due = self.due.partition_point(|deadline| *deadline <= context.time);
+        self.due.drain(..due.min(self.per_call));
+    }
+}
+
+/// Returns the number of calls and the time with which the deadlines are handled.
+async fn handle_deadlines(per_call: usize) -> (u32, Duration) {
+    let mut outcome = None;
+    let test = Test::new(App::new(Deadlines::default)).replicas(1).seeds(1..=1);
+    test.run(async |cluster| {
+        let (replica, start) = (cluster.replica(1), Instant::now());
+        replica.propose(per_call).await.unwrap();
+        let calls = replica.read_when(|state| state.due.is_empty().then_some(state.calls)).await;
+        outcome = Some((calls.unwrap(), start.elapsed()));
+    })
+    .await;
+    outcome.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_deadlines_share_an_entry() {
+    let (calls, time) = handle_deadlines(usize::MAX).await;
+    assert!(calls <= 110 && time < SECOND * 11 / 10, "{calls} calls in {time:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_that_a_call_has_left_fires_at_once() {
+    let (calls, time) = handle_deadlines(1).await;
+    assert!(calls == 1_000 && time < 8 * SECOND, "{calls} calls in {time:?}");
 }
