@@ -4,11 +4,14 @@ use std::io::{Cursor, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ReadError, Unavailable};
 use littleraft::raw::Snapshot;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Pending, Replica};
 use littleraft_admin::offline::{Backup, take_backup};
 use littleraft_core::message::Body;
+use littleraft_test_support::until;
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_status, await_voters, compact, propose};
@@ -210,4 +213,24 @@ fn dropped_wait_releases_its_closure_immediately() {
     assert_eq!(Arc::strong_count(&calls), 1);
     propose(replica, "second");
     assert_eq!(calls.load(Ordering::SeqCst), 1);
+}
+
+/// Runs in real time, because a check takes no virtual time.
+#[test]
+fn last_change_is_seen_although_many_waits_skip_it() {
+    let builder = Replica::builder(1).members([(1, "1")]).disk(MemoryDisk::new());
+    let replica = builder.cluster(MemoryCluster::new().link(1)).start(Journal::default).unwrap();
+    replica.started().wait().unwrap();
+    let mut idle = Vec::new();
+    for _ in 0..30 {
+        idle.extend((0..1_000).map(|_| read_when_length(&replica, usize::MAX)));
+        replica.read_stale(|_| ()).wait().unwrap();
+    }
+    let waiting = read_when_length(&replica, 2);
+    for command in ["checked", "skipped"] {
+        replica.propose(command.into()).wait().unwrap();
+    }
+    until("the last change to be seen", || waiting.is_ready());
+    assert_eq!(waiting.wait(), Ok(2));
+    assert!(!idle.iter().any(Pending::is_ready));
 }

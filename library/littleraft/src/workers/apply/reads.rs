@@ -131,13 +131,28 @@ impl<M: RawStateMachine> Applier<M> {
         self.early_reads.push(read);
     }
 
-    /// Checks the watches, and serves the reads that have waited for a readable state.
-    pub(super) fn check_watches(&mut self) {
-        if self.is_readable() {
-            self.watches.retain(|watch| watch.check(&self.state.machine));
-            for read in self.early_reads.drain(..).filter(StateRead::is_open) {
-                self.queue.push(ApplyWork::Read(read));
-            }
+    /// Checks the watches if that is due, and serves the reads that have waited for a readable
+    /// state.
+    pub(super) fn publish_change(&mut self) {
+        if !self.is_readable() {
+            return;
         }
+        if !self.watches.is_empty() && self.check_timer.record_change(self.workers.host.monotonic())
+        {
+            self.check_watches();
+        }
+        for read in self.early_reads.drain(..).filter(StateRead::is_open) {
+            self.queue.push(ApplyWork::Read(read));
+        }
+    }
+
+    pub(super) fn check_watches(&mut self) {
+        let started_at = self.workers.host.monotonic();
+        self.watches.retain(|watch| watch.check(&self.state.machine));
+        self.check_timer.record_check(
+            started_at,
+            self.workers.host.monotonic(),
+            self.watches.len(),
+        );
     }
 }

@@ -5,12 +5,19 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use littleraft_core::Instant;
 use parking_lot::Mutex;
 
 use crate::error::{ReadError, Unavailable};
 use crate::runtime::panics::contain_panic;
 use crate::runtime::pending::{Owned, Responder, Ticket};
+
+/// The pause after a check of all watches, as a multiple of the time that it has taken.
+const PAUSE_FACTOR: u32 = 4;
+/// The time per watch that counts at most, so that a descheduled thread causes no long pause.
+const CHECK_TIME_MAX: Duration = Duration::from_micros(1);
 
 /// Checks a state, and returns whether the caller still waits. It is `None` after the watch ends.
 type Check<M> = Option<Box<dyn FnMut(&M) -> bool + Send>>;
@@ -81,9 +88,46 @@ pub(crate) fn add_watch<M>(watches: &mut Vec<Watch<M>>, watch: Option<Watch<M>>)
     watches.push(watch);
 }
 
+/// Lets many watches skip some batches of entries, so that they don't delay each of them.
+#[derive(Default)]
+pub(super) struct CheckTimer {
+    paused_until: Instant,
+    has_skipped: bool,
+}
+
+impl CheckTimer {
+    /// Records a change of the state, and returns whether the watches are checked now.
+    pub(super) fn record_change(&mut self, now: Instant) -> bool {
+        self.has_skipped = now < self.paused_until;
+        !self.has_skipped
+    }
+
+    pub(super) fn record_check(&mut self, started_at: Instant, now: Instant, watches: usize) {
+        let time = (now - started_at).min(CHECK_TIME_MAX * watches as u32);
+        *self = Self { paused_until: now + PAUSE_FACTOR * time, has_skipped: false };
+    }
+
+    /// Returns when the watches are checked even without another change.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.has_skipped.then_some(self.paused_until)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pause_is_short_unless_there_are_many_watches() {
+        let at = |millis| Instant::ZERO + Duration::from_millis(millis);
+        let mut timer = CheckTimer::default();
+        timer.record_check(at(0), at(5), 10);
+        assert!(timer.record_change(at(6)));
+        timer.record_check(at(10), at(15), 60_000);
+        assert_eq!(timer.deadline(), None);
+        assert!(!timer.record_change(at(16)));
+        assert_eq!(timer.deadline(), Some(at(35)));
+    }
 
     #[test]
     fn dropped_watches_do_not_accumulate() {
