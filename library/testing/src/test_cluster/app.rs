@@ -92,14 +92,15 @@ impl<M: RawStateMachine> App<M> {
     /// response is ignored, because that of a `HashMap` is arbitrary.
     ///
     /// `value` runs after each entry, or after each commit of a durable state machine, and after a
-    /// snapshot is restored. It must therefore be fast. The latest 100,000 values are kept for
-    /// lagging replicas. Replicas with different types of state machine are not compared.
+    /// snapshot is restored. A large value is compared less often: one entry is skipped for each
+    /// 16 KiB of its `Debug` text, up to a sixteenth of the log. The latest 100,000 values are kept
+    /// for lagging replicas. Replicas with different types of state machine are not compared.
     pub fn compare<T: PartialEq + Debug + Send + 'static>(
         mut self,
         value: impl Fn(&M) -> T + Send + Sync + 'static,
     ) -> Self {
         self.projection = Some(Arc::new(move |machine, comparison| {
-            comparison.assert_equal("states", value(machine));
+            comparison.assert_equal_states(|| value(machine));
         }));
         self
     }

@@ -3,6 +3,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt::{self, Debug};
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -15,6 +16,11 @@ use crate::internal::random::mix;
 
 /// The number of values that are kept for lagging replicas, which limits the memory of a long run.
 const VALUES_MAX: usize = 100_000;
+/// After a comparison of states, one entry is skipped for each this many bytes of their `Debug`
+/// text, so that the time of a test does not grow with the square of its length.
+const STATE_BYTES_PER_ENTRY: usize = 16 << 10;
+/// The entries between two comparisons are at most this fraction of all entries.
+const GAP_DIVISOR: u64 = 16;
 /// The length of the part of a response that a failure shows.
 const SHOWN_BYTES: usize = 64;
 /// The number of characters that a failure shows on each side of the first difference.
@@ -25,7 +31,11 @@ pub(super) type Projection<M> = Arc<dyn Fn(&M, &Comparison<'_>) + Send + Sync>;
 
 /// The first value that any replica had at each index, and the host of that replica.
 #[derive(Default)]
-pub(super) struct Values(Mutex<BTreeMap<Key, (u64, Box<dyn Any + Send>)>>);
+pub(super) struct Values {
+    first: Mutex<BTreeMap<Key, (u64, Box<dyn Any + Send>)>>,
+    /// The last index of each range in which states are skipped, by cluster and first index.
+    gaps: Mutex<BTreeMap<(u64, u64), u64>>,
+}
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
@@ -74,6 +84,27 @@ pub(super) type Comparer =
     Box<dyn Fn(&SnapshotMeta, Option<&dyn Any>, Option<&dyn Any>) + Send + Sync>;
 
 impl Comparison<'_> {
+    /// Compares a part of the state, unless a large one was compared shortly before this index.
+    pub(super) fn assert_equal_states<T>(&self, value: impl FnOnce() -> T)
+    where
+        T: PartialEq + Debug + Send + 'static,
+    {
+        let (cluster, index) = (self.at.membership.cluster, self.at.position.index);
+        let mut gaps = self.values.gaps.lock();
+        let previous = gaps.range((cluster, 0)..=(cluster, index)).next_back();
+        if previous.is_some_and(|(_, last)| index <= *last) {
+            return;
+        }
+        let value = value();
+        if let Entry::Vacant(gap) = gaps.entry((cluster, index + 1))
+            && let bytes = format!("{value:?}").len()
+            && let length @ 1.. = (index / GAP_DIVISOR).min((bytes / STATE_BYTES_PER_ENTRY) as u64)
+        {
+            gap.insert(index + length);
+        }
+        self.assert_equal("states", value);
+    }
+
     /// Panics if a replica, including this one before a restart, had another value at this index.
     pub(super) fn assert_equal<T>(&self, subject: &'static str, value: T)
     where
@@ -82,7 +113,7 @@ impl Comparison<'_> {
         let index = self.at.position.index;
         let types = [self.machine_type, TypeId::of::<T>()];
         let key = Key { index, cluster: self.at.membership.cluster, subject, types };
-        let mut values = self.values.0.lock();
+        let mut values = self.values.first.lock();
         let Some((first_host, first)) = values.get(&key) else {
             values.insert(key, (self.host, Box::new(value)));
             if values.len() > VALUES_MAX {

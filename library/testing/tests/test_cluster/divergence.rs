@@ -1,6 +1,7 @@
 //! A divergence is found at the entry that causes it, although later entries hide it.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use littleraft::{Context, StateMachine};
 use littleraft_testing::{App, Test};
@@ -72,6 +73,24 @@ async fn assert_diverges(app: App<Register>, subject: &str) {
 #[tokio::test(start_paused = true)]
 async fn overwritten_state_is_compared() {
     assert_diverges(app(Symptom::State).compare(|register| register.value), "states").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_state_is_compared_less_often() {
+    static CALLS: AtomicU64 = AtomicU64::new(0);
+    let large = |register: &Register| {
+        CALLS.fetch_add(1, Ordering::Relaxed);
+        // From the thousandth command on, the faulty replica differs for good.
+        ("x".repeat(1 << 19), register.is_faulty && register.value >= UNLUCKY + 1_000)
+    };
+    let test = Test::new(app(Symptom::State).compare(large)).run(async |cluster| {
+        let leader = cluster.replica(cluster.leader().await);
+        (1..1_040).for_each(|value| drop(leader.propose(UNLUCKY + value)));
+        leader.propose(UNLUCKY + 1_040).await.unwrap();
+        cluster.assert_agreement(|_| ()).await;
+    });
+    assert_fails(test, "where their states differ").await;
+    assert!(CALLS.load(Ordering::Relaxed) < 400, "{CALLS:?} calls");
 }
 
 #[tokio::test(start_paused = true)]
