@@ -6,12 +6,13 @@
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{env, thread};
 
+use clap::Parser;
 use littleraft::config::Config;
 use littleraft::disk::{Disk, DiskFile, DiskLock, RealDisk};
 use littleraft::membership::{MemberChange, ReplicaId};
@@ -26,7 +27,6 @@ use serde_json::{Value, json};
 use crate::delayed::Delayed;
 use crate::figures::median;
 use crate::flood::{SLOW_APPLY, SLOW_COMMAND, flood, light_load};
-use crate::options::Options;
 use crate::transfer::transfer_snapshot;
 
 /// The first argument of a child process.
@@ -68,18 +68,28 @@ pub struct MemberStatus {
     pub applied: u64,
 }
 
+/// The arguments after [`SUBCOMMAND`].
+#[derive(Parser)]
+struct Arguments {
+    id: u64,
+    members: String,
+    dir: PathBuf,
+    witness: Option<u64>,
+    #[arg(long)]
+    idle: Option<String>,
+    #[arg(long)]
+    round_trip: Option<u64>,
+}
+
 /// If this process was started as a replica, runs the replica until stdin is closed and then exits.
 /// Otherwise, returns immediately.
 pub fn run_replica_if_child() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [command, id, members, dir, rest @ ..] = &words[..]
-        && command == SUBCOMMAND
-    {
-        let dir = Path::new(dir);
-        let witness = rest.first().and_then(|id| id.parse().ok());
-        match parse_number(id) {
-            id if Some(id) == witness => serve_as_witness(id, members, dir),
-            id => serve(id, members, dir, witness),
+    if env::args().nth(1).is_some_and(|word| word == SUBCOMMAND) {
+        let arguments = Arguments::parse_from(env::args().skip(1));
+        if Some(arguments.id) == arguments.witness {
+            serve_as_witness(arguments.id, &arguments.members, &arguments.dir);
+        } else {
+            serve(arguments);
         }
         std::process::exit(0);
     }
@@ -100,17 +110,16 @@ fn serve_as_witness(id: u64, members: &str, dir: &Path) {
     }
 }
 
-fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
+fn serve(Arguments { id, members, dir, witness, idle, round_trip }: Arguments) {
     let syncs = Arc::new(AtomicU64::new(0));
     let mut config = Config::default();
     config.witnesses.extend(witness.map(ReplicaId));
-    let options = Options::from_command_line();
     let mut builder = Replica::<Counter>::builder(id);
-    builder = match options.find::<String>("--idle") {
+    builder = match idle {
         Some(address) => builder.idle(address),
         None => builder.members((1..).zip(members.split(','))),
     };
-    if let Some(round_trip) = options.find("--round-trip").map(Duration::from_millis) {
+    if let Some(round_trip) = round_trip.map(Duration::from_millis) {
         builder = builder.cluster(Delayed::new(TcpCluster::new(Vec::new(), None), round_trip));
     }
     let replica = builder

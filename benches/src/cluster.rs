@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -37,35 +37,29 @@ pub struct Member {
 }
 
 impl Cluster {
-    /// Starts a cluster with its data directories in `dir`, or in the system's temporary directory
-    /// if `dir` is `None`.
-    pub fn start(dir: Option<PathBuf>) -> Self {
+    /// Starts a cluster with its data directories in `dir`.
+    pub fn start(dir: &Path) -> Self {
         Self::start_with(dir, false)
     }
 
     /// Like [`start`](Self::start), but optionally makes the last replica a witness.
-    pub fn start_with(dir: Option<PathBuf>, has_witness: bool) -> Self {
+    pub fn start_with(dir: &Path, has_witness: bool) -> Self {
         let program = std::env::current_exe().expect("current executable should have a path");
         Self::start_program(program, dir, has_witness)
     }
 
     /// Like [`start_with`](Self::start_with), but runs the replicas from `program`, which must be
     /// one of these benchmarks.
-    pub fn start_program(program: PathBuf, dir: Option<PathBuf>, has_witness: bool) -> Self {
+    pub fn start_program(program: PathBuf, dir: &Path, has_witness: bool) -> Self {
         Self::launch(program, dir, has_witness, Duration::ZERO)
     }
 
     /// Like [`start_program`](Self::start_program), but adds `round_trip` between the replicas.
-    pub fn start_delayed(program: PathBuf, dir: Option<PathBuf>, round_trip: Duration) -> Self {
+    pub fn start_delayed(program: PathBuf, dir: &Path, round_trip: Duration) -> Self {
         Self::launch(program, dir, false, round_trip)
     }
 
-    fn launch(
-        program: PathBuf,
-        dir: Option<PathBuf>,
-        has_witness: bool,
-        round_trip: Duration,
-    ) -> Self {
+    fn launch(program: PathBuf, dir: &Path, has_witness: bool, round_trip: Duration) -> Self {
         let mut cluster = Self {
             program,
             members: Vec::new(),

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use serde_json::{Map, Value, json};
 
 use crate::figures::Spread;
-use crate::options::Options;
 
 /// The pass threshold of a measurement.
 #[derive(Clone, Copy, Debug)]
@@ -40,11 +39,11 @@ pub struct Report {
 }
 
 impl Report {
-    /// Creates an empty report. With `--json` it prints nothing until the end.
-    pub fn new(benchmark: &str, options: &Options) -> Self {
+    /// Creates an empty report. With `json` it prints nothing until the end.
+    pub fn new(benchmark: &str, json: bool) -> Self {
         let mut figures = Map::new();
         figures.insert("benchmark".into(), benchmark.into());
-        Self { json: options.has("--json"), figures, missed: 0 }
+        Self { json, figures, missed: 0 }
     }
 
     /// Prints a line, unless the report is JSON.

@@ -1,9 +1,6 @@
 //! Compares two builds of these benchmarks. Both clusters run at the same time and are measured
 //! alternately in short rounds. With `--round-trip`, adds that many milliseconds between the
 //! replicas, and checks only the throughput of pipelined writes.
-//!
-//! `builds --before PROGRAM [--after PROGRAM] [--starts 5] [--rounds 4] [--seconds 0.2]
-//! [--round-trip MILLIS] [--dir path] [--json]`
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +8,10 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::{Bound, Cluster, Options, Report, Spread, run_replica_if_child};
+use clap::Parser;
+use littleraft_benches::{
+    Bound, Cluster, Flags, Report, Spread, parse_seconds, run_replica_if_child,
+};
 
 /// The operations, each with its numbers of clients.
 const WORKLOADS: [(&str, &[u64]); 5] = [
@@ -32,24 +32,45 @@ struct Side<'a> {
     samples: &'a mut BTreeMap<(String, &'static str), Vec<f64>>,
 }
 
+#[derive(Parser)]
+struct Options {
+    /// The benchmark binary of another commit
+    #[arg(long)]
+    before: PathBuf,
+    /// The binary to compare it with, instead of this one
+    #[arg(long)]
+    after: Option<PathBuf>,
+    /// The number of starts of both clusters
+    #[arg(long, default_value = "5")]
+    starts: usize,
+    /// The number of measurements
+    #[arg(long, default_value = "4")]
+    rounds: usize,
+    /// The length of each measurement [default: 0.2, or 2 with --round-trip]
+    #[arg(long, value_parser = parse_seconds)]
+    seconds: Option<Duration>,
+    /// Add this many milliseconds between the replicas, and check only the throughput
+    #[arg(long)]
+    round_trip: Option<u64>,
+    #[command(flatten)]
+    flags: Flags,
+}
+
 fn main() -> ExitCode {
     run_replica_if_child();
-    let options = Options::from_command_line();
-    let before: PathBuf = options
-        .find("--before")
-        .expect("--before must be the path of a benchmark binary from another build");
-    let after = options
-        .or("--after", std::env::current_exe().expect("current executable should have a path"));
-    let round_trip = options.find("--round-trip").map(Duration::from_millis);
+    let options = Options::parse();
+    let own = std::env::current_exe().expect("current executable should have a path");
+    let (before, after) = (&options.before, options.after.as_ref().unwrap_or(&own));
+    let round_trip = options.round_trip.map(Duration::from_millis);
     let mut old = BTreeMap::new();
     let mut new = BTreeMap::new();
     // Restart the clusters several times to average out random effects, such as file placement,
     // that stay constant for the lifetime of a cluster.
-    for _ in 0..options.or("--starts", 5) {
-        let sides = [(&before, &mut old), (&after, &mut new)].map(|(program, samples)| Side {
+    for _ in 0..options.starts {
+        let sides = [(before, &mut old), (after, &mut new)].map(|(program, samples)| Side {
             cluster: Cluster::start_delayed(
                 program.clone(),
-                options.find("--dir"),
+                &options.flags.dir,
                 round_trip.unwrap_or_default(),
             ),
             samples,
@@ -59,7 +80,7 @@ fn main() -> ExitCode {
             None => measure(sides, &options),
         }
     }
-    let mut report = Report::new("builds", &options);
+    let mut report = Report::new("builds", options.flags.json);
     for (((name, unit), old), new) in old.iter().zip(new.values()) {
         report.figure(&format!("{name} before"), unit, Spread::of(old));
         report.figure(&format!("{name} after"), unit, Spread::of(new));
@@ -74,14 +95,14 @@ fn main() -> ExitCode {
 }
 
 fn measure(mut sides: [Side<'_>; 2], options: &Options) {
-    let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
+    let time = options.seconds.unwrap_or(Duration::from_millis(200));
     let cpu_before = sides.each_mut().map(|side| side.cluster.cpu_time());
     thread::sleep(IDLE_TIME);
     for (side, before) in sides.iter_mut().zip(cpu_before) {
         let share = (side.cluster.cpu_time() - before).div_duration_f64(IDLE_TIME);
         side.record("idle CPU time", "ms/s", share * 1e3);
     }
-    for _ in 0..options.or("--rounds", 4) {
+    for _ in 0..options.rounds {
         for (operation, counts) in WORKLOADS {
             for clients in counts {
                 for side in &mut sides {
@@ -100,14 +121,14 @@ fn measure(mut sides: [Side<'_>; 2], options: &Options) {
 }
 
 fn measure_throughput(mut sides: [Side<'_>; 2], options: &Options) {
-    let time = Duration::from_secs_f64(options.or("--seconds", 2.0));
+    let time = options.seconds.unwrap_or(Duration::from_secs(2));
     for (role, offset) in [("leader", 0), ("follower", 1)] {
         for count in IN_FLIGHT {
             // Warm up, so that WAL segments are allocated and flow control has adapted to the load.
             for side in &mut sides {
                 side.throughput(offset, count, time);
             }
-            for _ in 0..options.or("--rounds", 4) {
+            for _ in 0..options.rounds {
                 for side in &mut sides {
                     let rate = side.throughput(offset, count, time);
                     side.record(&format!("{role}, {count} in flight:"), "writes/s", rate);

@@ -1,14 +1,14 @@
 //! Measures the durable write latency of a three-process cluster on loopback, and compares it with
 //! the lower bound that the hardware allows, which is a bare loop of send, write, sync and reply.
 //! It also measures how long after the leader the followers of an idle cluster apply a write.
-//!
-//! `durable [--rounds 35] [--seconds 0.4] [--dir path] [--json]`
 
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::Parser;
 use littleraft_benches::{
-    Bound, Cluster, Floor, Options, Report, Spread, WriteStats, run_replica_if_child, temp_dir_in,
+    Bound, Cluster, Flags, Floor, Report, Spread, WriteStats, parse_seconds, run_replica_if_child,
+    temp_dir_in,
 };
 
 const FLOOR_RATIO_MAX: f64 = 4.0;
@@ -18,15 +18,26 @@ const FOLLOWER_LAG_MAX_MS: f64 = 2.0;
 /// The client counts to measure. Each client has one write in flight at a time.
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
+#[derive(Parser)]
+struct Options {
+    /// The number of measurements
+    #[arg(long, default_value = "35")]
+    rounds: usize,
+    /// The length of each measurement
+    #[arg(long, value_parser = parse_seconds, default_value = "0.4")]
+    seconds: Duration,
+    #[command(flatten)]
+    flags: Flags,
+}
+
 fn main() -> ExitCode {
     run_replica_if_child();
-    let options = Options::from_command_line();
-    let rounds: usize = options.or("--rounds", 35);
+    let options = Options::parse();
     // Keep the rounds short, so that the write latency and its lower bound are measured under the
     // same conditions.
-    let time = Duration::from_secs_f64(options.or("--seconds", 0.4));
-    let dir = options.find("--dir");
-    let floor_dir = temp_dir_in(dir.clone());
+    let time = options.seconds;
+    let dir = &options.flags.dir;
+    let floor_dir = temp_dir_in(dir);
     let mut floor = Floor::prepare(floor_dir.path()).expect("failed to create the files");
     let mut cluster = Cluster::start(dir);
     let leader = cluster.leader();
@@ -35,14 +46,14 @@ fn main() -> ExitCode {
     let mut floors = Vec::new();
     let mut lags = Vec::new();
     let mut results = vec![Vec::new(); CLIENTS.len()];
-    for _ in 0..rounds {
+    for _ in 0..options.rounds {
         floors.push(floor.measure(FLOOR_BATCH_BYTES, time).expect("bare loop failed").median_us);
         lags.push(cluster.follower_lag().as_secs_f64() * 1e3);
         for (clients, results) in CLIENTS.iter().zip(&mut results) {
             results.push(cluster.member(leader).write(*clients, time));
         }
     }
-    let mut report = Report::new("durable", &options);
+    let mut report = Report::new("durable", options.flags.json);
     summarize(&mut report, &floors, &results);
     let limit = Bound::AtMost(FOLLOWER_LAG_MAX_MS);
     report.check("idle cluster: follower lag", "ms", Spread::of(&lags), limit);

@@ -1,17 +1,13 @@
 //! Measures how long writes are unavailable after the leader is killed or paused. With
 //! `--no-faults`, checks that the cluster keeps its leader under load. With `--paused-follower`,
 //! measures how much a paused follower reduces throughput.
-//!
-//! - `failover [--witness] [--rounds 7] [--dir path] [--json]`
-//! - `failover --no-faults [--minutes 5] [--clients 64] [--dir path] [--json]`
-//! - `failover --paused-follower [--rounds 7] [--clients 64] [--dir path] [--json]`
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::{Bound, Cluster, Options, Report, Spread, run_replica_if_child};
+use clap::Parser;
+use littleraft_benches::{Bound, Cluster, Flags, Report, Spread, run_replica_if_child};
 
 const PAUSE_MILLIS_MAX: f64 = 700.0;
 const CRASH_MILLIS_MAX: f64 = 50.0;
@@ -26,24 +22,47 @@ enum Fault {
     Pause,
 }
 
+#[derive(Parser)]
+struct Options {
+    /// Make one replica a witness
+    #[arg(long)]
+    witness: bool,
+    /// Only check that the cluster keeps its leader under load
+    #[arg(long)]
+    no_faults: bool,
+    /// Only measure the throughput with a paused follower
+    #[arg(long)]
+    paused_follower: bool,
+    /// The number of measurements
+    #[arg(long, default_value = "7")]
+    rounds: usize,
+    /// The length of the load without faults
+    #[arg(long, default_value = "5")]
+    minutes: f64,
+    /// The number of clients without faults, or with a paused follower
+    #[arg(long, default_value = "64")]
+    clients: u64,
+    #[command(flatten)]
+    flags: Flags,
+}
+
 fn main() -> ExitCode {
     run_replica_if_child();
-    let options = Options::from_command_line();
-    let mut report = Report::new("failover", &options);
-    let dir = options.find::<PathBuf>("--dir");
-    let mut cluster = Cluster::start_with(dir, options.has("--witness"));
-    if options.has("--no-faults") {
+    let options = Options::parse();
+    let mut report = Report::new("failover", options.flags.json);
+    let mut cluster = Cluster::start_with(&options.flags.dir, options.witness);
+    if options.no_faults {
         no_faults(&mut cluster, &mut report, &options);
-    } else if options.has("--paused-follower") {
+    } else if options.paused_follower {
         paused_follower(&mut cluster, &mut report, &options);
     } else {
-        measure_failovers(&mut cluster, &mut report, options.or("--rounds", 7));
+        measure_failovers(&mut cluster, &mut report, options.rounds);
     }
     drop(cluster);
     report.finish()
 }
 
-fn measure_failovers(cluster: &mut Cluster, report: &mut Report, rounds: u32) {
+fn measure_failovers(cluster: &mut Cluster, report: &mut Report, rounds: usize) {
     let mut killed = Vec::new();
     let mut paused = Vec::new();
     for _ in 0..rounds {
@@ -98,10 +117,10 @@ fn measure_failover(cluster: &mut Cluster, fault: Fault) -> f64 {
 /// replicas.
 fn paused_follower(cluster: &mut Cluster, report: &mut Report, options: &Options) {
     const TIME: Duration = Duration::from_secs(2);
-    let clients = options.or("--clients", 64);
+    let clients = options.clients;
     let mut with_all = Vec::new();
     let mut with_two = Vec::new();
-    for _ in 0..options.or("--rounds", 7) {
+    for _ in 0..options.rounds {
         cluster.settle();
         let leader = cluster.leader();
         with_all.push(cluster.member(leader).write(clients, TIME).rate);
@@ -123,10 +142,10 @@ fn paused_follower(cluster: &mut Cluster, report: &mut Report, options: &Options
 
 /// Checks that the term does not change under full load.
 fn no_faults(cluster: &mut Cluster, report: &mut Report, options: &Options) {
-    let minutes: f64 = options.or("--minutes", 5.0);
+    let minutes = options.minutes;
     let leader = cluster.leader();
     let before = cluster.member(leader).status();
-    cluster.member(leader).start_load(options.or("--clients", 64));
+    cluster.member(leader).start_load(options.clients);
     let started_at = Instant::now();
     thread::sleep(Duration::from_secs_f64(minutes * 60.0));
     let terms = cluster.ids().map(|id| cluster.member(id).status().term);

@@ -1,29 +1,41 @@
 //! Checks that a client that floods one replica with slow commands does not starve the light
 //! clients of the other two. Each case has a new cluster, which has not yet applied a command.
-//!
-//! `flood [--program PROGRAM] [--seconds 15] [--dir path] [--json]`
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::Parser;
 use littleraft_benches::{
-    Bound, Cluster, Options, Outcomes, Report, Spread, median, run_replica_if_child,
+    Bound, Cluster, Flags, Outcomes, Report, Spread, median, parse_seconds, run_replica_if_child,
 };
 
 const P99_MILLIS_MAX: f64 = 2_000.0;
 const TIMEOUTS: [(&str, Option<Duration>); 2] =
     [("default", None), ("60 s", Some(Duration::from_secs(60)))];
 
+#[derive(Parser)]
+struct Options {
+    /// Run the replicas from this benchmark binary of another commit
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// The length of each measurement
+    #[arg(long, value_parser = parse_seconds, default_value = "15")]
+    seconds: Duration,
+    #[command(flatten)]
+    flags: Flags,
+}
+
 fn main() -> ExitCode {
     run_replica_if_child();
-    let options = Options::from_command_line();
+    let options = Options::parse();
     let own = std::env::current_exe().expect("current executable should have a path");
-    let program = options.or("--program", own);
-    let time = Duration::from_secs_f64(options.or("--seconds", 15.0));
-    let mut report = Report::new("flood", &options);
+    let program = options.program.unwrap_or(own);
+    let time = options.seconds;
+    let mut report = Report::new("flood", options.flags.json);
     for role in ["leader", "follower"] {
         for (description, timeout) in TIMEOUTS {
-            let mut cluster = Cluster::start_program(program.clone(), options.find("--dir"), false);
+            let mut cluster = Cluster::start_program(program.clone(), &options.flags.dir, false);
             let leader = cluster.leader();
             let flooded = if role == "leader" { leader } else { leader % 3 + 1 };
             let others = [flooded % 3 + 1, (flooded + 1) % 3 + 1];

@@ -1,37 +1,57 @@
 //! Compares the latency of a linearizable read on the leader, with and without learners. Both
 //! clusters run at the same time and are measured alternately in short rounds.
-//!
-//! `learners [--program PROGRAM] [--learners 20] [--rounds 25] [--seconds 0.2] [--dir path]
-//! [--json]`
 
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use littleraft_benches::{Bound, Cluster, Options, Report, Spread, run_replica_if_child};
+use clap::Parser;
+use littleraft_benches::{
+    Bound, Cluster, Flags, Report, Spread, parse_seconds, run_replica_if_child,
+};
 
 const LATENCY_RATIO_MAX: f64 = 1.5;
 /// Long enough for all members to connect to each other.
 const WARM_UP: Duration = Duration::from_secs(2);
 
+#[derive(Parser)]
+struct Options {
+    /// Run the replicas from this benchmark binary of another commit
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// The number of learners
+    #[arg(long, default_value = "20")]
+    learners: NonZeroUsize,
+    /// The number of measurements
+    #[arg(long, default_value = "25")]
+    rounds: usize,
+    /// The length of each measurement
+    #[arg(long, value_parser = parse_seconds, default_value = "0.2")]
+    seconds: Duration,
+    #[command(flatten)]
+    flags: Flags,
+}
+
 fn main() -> ExitCode {
     run_replica_if_child();
-    let options = Options::from_command_line();
+    let options = Options::parse();
     let own = std::env::current_exe().expect("current executable should have a path");
-    let program = options.or("--program", own);
-    let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
-    let count = options.or("--learners", 20);
-    let start = || Cluster::start_program(program.clone(), options.find("--dir"), false);
+    let program = options.program.unwrap_or(own);
+    let time = options.seconds;
+    let count = options.learners.get();
+    let start = || Cluster::start_program(program.clone(), &options.flags.dir, false);
     let mut without = start();
     let mut with = start();
     let learner = (0..count).map(|_| with.add_learner()).max();
-    let learner = learner.expect("--learners must be at least 1");
+    let learner = learner.expect("there should be a learner");
     read_micros(&mut without, WARM_UP);
     read_micros(&mut with, WARM_UP);
-    let (baseline, latencies): (Vec<_>, Vec<_>) = (0..options.or("--rounds", 25))
+    let (baseline, latencies): (Vec<_>, Vec<_>) = (0..options.rounds)
         .map(|_| (read_micros(&mut without, time), read_micros(&mut with, time)))
         .unzip();
 
-    let mut report = Report::new("learners", &options);
+    let mut report = Report::new("learners", options.flags.json);
     report.figure("read without learners", "us", Spread::of(&baseline));
     report.figure(&format!("read with {count} learners"), "us", Spread::of(&latencies));
     let ratio = Spread::of_ratios(&latencies, &baseline);

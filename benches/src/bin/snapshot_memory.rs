@@ -1,8 +1,5 @@
 //! Measures the peak memory and the maximum write latency of a replica that takes snapshots of a
 //! large map. Needs Linux.
-//!
-//! `snapshot_memory [--mode persistent|unverified|clone|plain] [--megabytes 1000] [--rounds 3]
-//! [--dir path] [--json]`
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -10,11 +7,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use clap::Parser;
 use imbl::OrdMap;
 use littleraft::config::Config;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
-use littleraft_benches::{Bound, Options, Report, Spread, temp_dir_in};
+use littleraft_benches::{Bound, Flags, Report, Spread, temp_dir_in};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -58,24 +56,49 @@ struct Samples {
     idle_latency_ms: Vec<f64>,
 }
 
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Mode {
+    /// A `BTreeMap`, which is serialized between two commands
+    Plain,
+    /// A `BTreeMap` with `clone_for_snapshot`
+    Clone,
+    /// An `imbl::OrdMap` with `clone_for_snapshot`
+    Persistent,
+    /// The same without `VERIFY_SNAPSHOTS`, so that no second copy is allocated and freed
+    Unverified,
+}
+
+#[derive(Parser)]
+struct Options {
+    /// The state machine
+    #[arg(long, default_value = "persistent")]
+    mode: Mode,
+    /// The size of the data
+    #[arg(long, default_value = "1000")]
+    megabytes: u64,
+    /// The number of measurements
+    #[arg(long, default_value = "3")]
+    rounds: usize,
+    #[command(flatten)]
+    flags: Flags,
+}
+
 fn main() -> Result<ExitCode> {
-    let options = Options::from_command_line();
-    let mode = options.or("--mode", "persistent".to_owned());
-    let (samples, memory_max) = match mode.as_str() {
-        "plain" => (measure::<Store<BTreeMap<_, _>, false>>(&options)?, 3.1),
-        "clone" => (measure::<Store<BTreeMap<_, _>, true>>(&options)?, 4.5),
-        "persistent" => (measure::<Store<OrdMap<_, _>, true>>(&options)?, 3.5),
-        "unverified" => (measure::<Store<OrdMap<_, _>, true, false>>(&options)?, 2.0),
-        _ => return Err(format!("unknown mode: {mode}").into()),
+    let options = Options::parse();
+    let (samples, memory_max) = match options.mode {
+        Mode::Plain => (measure::<Store<BTreeMap<_, _>, false>>(&options)?, 3.1),
+        Mode::Clone => (measure::<Store<BTreeMap<_, _>, true>>(&options)?, 4.5),
+        Mode::Persistent => (measure::<Store<OrdMap<_, _>, true>>(&options)?, 3.5),
+        Mode::Unverified => (measure::<Store<OrdMap<_, _>, true, false>>(&options)?, 2.0),
     };
-    let mut report = Report::new("snapshot_memory", &options);
+    let mut report = Report::new("snapshot_memory", options.flags.json);
     let memory = Spread::of(&samples.peak_memory);
     report.check("peak memory", "times the data", memory, Bound::AtMost(memory_max));
     report.figure("maximum latency without a snapshot", "ms", Spread::of(&samples.idle_latency_ms));
     let name = "maximum latency during a snapshot";
     let latency = Spread::of(&samples.snapshot_latency_ms);
-    match mode.as_str() {
-        "persistent" | "unverified" => {
+    match options.mode {
+        Mode::Persistent | Mode::Unverified => {
             report.check(name, "ms", latency, Bound::AtMost(LATENCY_MAX_MS))
         }
         _ => report.figure(name, "ms", latency),
@@ -84,7 +107,7 @@ fn main() -> Result<ExitCode> {
 }
 
 fn measure<S: StateMachine<Command = Vec<Pair>> + Default>(options: &Options) -> Result<Samples> {
-    let dir = temp_dir_in(options.find("--dir"));
+    let dir = temp_dir_in(&options.flags.dir);
     let mut config = Config::default();
     config.timeout = Duration::from_secs(300);
     let replica = Replica::builder(1)
@@ -94,11 +117,11 @@ fn measure<S: StateMachine<Command = Vec<Pair>> + Default>(options: &Options) ->
         .data_dir(dir.path().join("1"))
         .start(S::default)?;
 
-    let megabytes: u64 = options.or("--megabytes", 1_000);
+    let megabytes = options.megabytes;
     let keys = megabytes * 1_000_000 / VALUE_BYTES as u64;
     let mut samples = Samples::default();
     // Later rounds reveal memory that the allocator has kept from an earlier snapshot.
-    for _ in 0..options.or("--rounds", 3) {
+    for _ in 0..options.rounds {
         for first in (0..keys).step_by(VALUES_PER_COMMAND as usize) {
             replica.propose((first..first + VALUES_PER_COMMAND).map(pair).collect()).wait()?;
         }

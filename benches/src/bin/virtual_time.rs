@@ -1,13 +1,12 @@
 //! Measures how long the test cluster takes for a virtual hour of three replicas, with one write
 //! per second.
-//!
-//! `virtual_time [--rounds 3] [--json]`
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::Parser;
 use littleraft::{Context, StateMachine};
-use littleraft_benches::{Bound, Options, Report, Spread};
+use littleraft_benches::{Bound, Report, Spread};
 use littleraft_testing::{App, Test};
 use serde::{Deserialize, Serialize};
 use tokio::time::interval;
@@ -27,12 +26,22 @@ impl StateMachine for Counter {
     }
 }
 
+#[derive(Parser)]
+struct Options {
+    /// The number of measurements
+    #[arg(long, default_value = "3")]
+    rounds: u64,
+    /// Print one JSON object at the end
+    #[arg(long)]
+    json: bool,
+}
+
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> ExitCode {
-    let options = Options::from_command_line();
+    let options = Options::parse();
     let mut seconds = Vec::new();
     let test = Test::new(App::new(Counter::default))
-        .seeds(1..=options.or("--rounds", 3))
+        .seeds(1..=options.rounds)
         .time_limit(Duration::from_secs(2 * WRITES));
     test.run(async |cluster| {
         let started_at = Instant::now();
@@ -44,7 +53,7 @@ async fn main() -> ExitCode {
         seconds.push(started_at.elapsed().as_secs_f64());
     })
     .await;
-    let mut report = Report::new("virtual_time", &options);
+    let mut report = Report::new("virtual_time", options.json);
     report.check("a virtual hour", "s", Spread::of(&seconds), Bound::AtMost(2.5));
     report.finish()
 }

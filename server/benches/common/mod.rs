@@ -7,28 +7,47 @@ use std::time::Duration;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use littleraft_benches::{Bound, Options, Report, Spread};
+use littleraft_benches::{Bound, Flags, Report, Spread};
 use littleraft_launcher::{Addresses, Product, poll};
 use tonic::transport::Channel;
 
 /// The interval at which a benchmark checks whether a server is ready.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns our server, followed by the servers to compare it with: an earlier build (`--before`)
-/// and etcd (`--etcd`).
-pub fn products(options: &Options) -> Vec<Product> {
-    let default = env!("CARGO_BIN_EXE_little-raft");
-    let ours = Product::little_raft(options.or("--little-raft", default.into()));
-    let before = options.find("--before").map(|program| {
-        let mut product = Product::little_raft(program);
-        product.name = "before";
-        product
-    });
-    let etcd = options.find("--etcd").map(Product::etcd);
-    [Some(ours), before, etcd].into_iter().flatten().collect()
+/// The flags that select the servers.
+#[derive(clap::Args)]
+pub struct Servers {
+    /// Our server
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_little-raft"))]
+    little_raft: PathBuf,
+    /// An earlier build of it, to compare with
+    #[arg(long)]
+    before: Option<PathBuf>,
+    /// etcd, to compare with
+    #[arg(long)]
+    etcd: Option<PathBuf>,
+    #[command(flatten)]
+    pub flags: Flags,
+    /// `cargo bench` passes this flag.
+    #[arg(long, hide = true)]
+    bench: bool,
 }
 
-/// Reports one measurement for each of the [`products`], and the ratios of ours to the others.
+impl Servers {
+    /// Returns our server, followed by the servers to compare it with.
+    pub fn products(&self) -> Vec<Product> {
+        let ours = Product::little_raft(self.little_raft.clone());
+        let before = self.before.clone().map(|program| {
+            let mut product = Product::little_raft(program);
+            product.name = "before";
+            product
+        });
+        let etcd = self.etcd.clone().map(Product::etcd);
+        [Some(ours), before, etcd].into_iter().flatten().collect()
+    }
+}
+
+/// Reports one measurement for each of the [products](Servers::products), and the ratios of ours to the others.
 /// `target` applies to the ratio to etcd.
 pub fn compare<R>(
     report: &mut Report,
@@ -50,11 +69,6 @@ pub fn compare<R>(
             None => report.figure(&what, "times", ratio),
         }
     }
-}
-
-/// Returns the directory for the servers' data.
-pub fn parent_dir(options: &Options) -> PathBuf {
-    options.find("--dir").unwrap_or_else(std::env::temp_dir)
 }
 
 /// Connects to a member, waiting for it to start if necessary.

@@ -1,8 +1,5 @@
 //! Measures how a leader failure affects the clients of the two other members, for our server and
 //! for etcd.
-//!
-//! `failover_requests [--little-raft path] [--etcd path] [--rounds 20] [--clients 64]
-//! [--pause-ms 10] [--dir path]`
 
 mod cluster;
 mod relay;
@@ -12,23 +9,45 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::Parser;
 use cluster::{Fault, FaultyCluster};
-use littleraft_benches::{Options, Spread};
+use littleraft_benches::Spread;
 use littleraft_launcher::Product;
 use round::{Load, Round};
 
 /// The maximum time by which a request's latency may exceed the duration of the election.
 const LATENCY_SLACK: Duration = Duration::from_secs(1);
 
+#[derive(Parser)]
+struct Options {
+    /// Our server
+    #[arg(long, required_unless_present = "etcd")]
+    little_raft: Option<PathBuf>,
+    /// etcd
+    #[arg(long)]
+    etcd: Option<PathBuf>,
+    /// The number of measurements
+    #[arg(long, default_value = "20")]
+    rounds: usize,
+    /// The number of clients
+    #[arg(long, default_value = "64")]
+    clients: usize,
+    /// The pause between two requests of a client
+    #[arg(long, default_value = "10")]
+    pause_ms: u64,
+    /// The directory for the data
+    #[arg(long, default_value_os_t = std::env::temp_dir())]
+    dir: PathBuf,
+    /// `cargo bench` passes this flag.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let options = Options::from_command_line();
-    let ours = options.find("--little-raft").map(Product::little_raft);
-    let etcd = options.find("--etcd").map(Product::etcd);
-    assert!(
-        ours.is_some() || etcd.is_some(),
-        "specify a server to measure with --little-raft or --etcd"
-    );
+    let options = Options::parse();
+    let ours = options.little_raft.clone().map(Product::little_raft);
+    let etcd = options.etcd.clone().map(Product::etcd);
     println!(
         "| the leader is | server | rounds | requests | failed | election, ms | \
          maximum latency, ms | versions |"
@@ -57,14 +76,10 @@ fn meets_target(round: &Round) -> bool {
 
 /// Runs all rounds for one fault on a new cluster, and prints their table row.
 async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Round> {
-    let dir: PathBuf = options.find("--dir").unwrap_or_else(std::env::temp_dir);
-    let load = Load {
-        clients: options.or("--clients", 64),
-        pause: Duration::from_millis(options.or("--pause-ms", 10)),
-    };
-    let mut cluster = FaultyCluster::start(product, fault, &dir).await;
+    let load = Load { clients: options.clients, pause: Duration::from_millis(options.pause_ms) };
+    let mut cluster = FaultyCluster::start(product, fault, &options.dir).await;
     let mut rounds = Vec::new();
-    for number in 0..options.or("--rounds", 20) {
+    for number in 0..options.rounds {
         let round = round::run(&mut cluster, load, &format!("{number}/")).await;
         eprintln!("{}, {}: {round:?}", product.name, fault.name());
         rounds.push(round);

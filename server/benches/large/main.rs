@@ -1,8 +1,5 @@
 //! Compares our server with etcd on a large data set. Measures the time to restart, to take a
 //! backup, and for a new member to catch up.
-//!
-//! `large [--etcd path] [--before path] [--little-raft path] [--gigabytes 8] [--rounds 3]
-//! [--only restart|backup|join] [--dir path] [--json]`
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -12,29 +9,45 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::Parser;
 use common::{POLL_INTERVAL, connect};
 use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{MemberAddRequest, RangeRequest, SnapshotRequest};
-use littleraft_benches::{Bound, Options, Report};
+use littleraft_benches::{Bound, Report};
 use littleraft_launcher::{Addresses, Product, Server, poll};
 
 const VALUE_BYTES: usize = 15_000;
 const QUOTA: &str = "--quota-backend-bytes=68719476736";
 
+#[derive(Parser)]
+struct Options {
+    /// The size of the data
+    #[arg(long, default_value = "8")]
+    gigabytes: usize,
+    /// The number of measurements
+    #[arg(long, default_value = "3")]
+    rounds: usize,
+    /// The only step to measure
+    #[arg(long, value_parser = ["restart", "backup", "join"])]
+    only: Option<String>,
+    #[command(flatten)]
+    servers: common::Servers,
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
-    let options = Options::from_command_line();
-    let mut report = Report::new("large", &options);
+    let options = Options::parse();
+    let mut report = Report::new("large", options.servers.flags.json);
     let mut stores = Vec::new();
-    for product in common::products(&options) {
+    for product in options.servers.products() {
         stores.push(Store::load(product, &options).await);
     }
-    let rounds = options.or("--rounds", 3);
+    let rounds = options.rounds;
     // The join comes last and runs once, because the cluster has no quorum afterward.
     for (step, rounds) in [("restart", rounds), ("backup", rounds), ("join", 1)] {
-        if options.find::<String>("--only").is_some_and(|only| only != step) {
+        if options.only.as_ref().is_some_and(|only| only != step) {
             continue;
         }
         let mut results: Vec<_> =
@@ -66,9 +79,9 @@ struct Store {
 impl Store {
     async fn load(product: Product, options: &Options) -> Self {
         let member = Addresses::free();
-        let parent = common::parent_dir(options);
+        let parent = options.servers.flags.dir.clone();
         let server = Server::start_with(&product, member, &[member], &parent, &[QUOTA]);
-        let keys = options.or("--gigabytes", 8) * 1_000_000_000 / VALUE_BYTES;
+        let keys = options.gigabytes * 1_000_000_000 / VALUE_BYTES;
         wait_for_keys(member, 0).await;
         common::populate(member, keys, incompressible_value).await;
         Self { product, member, server, parent, keys }

@@ -1,9 +1,5 @@
 //! Compares the throughput of our server and etcd for puts, gets and range reads. Each runs as
 //! three processes on the local disk, and the same client measures them alternately.
-//!
-//! `server [--etcd path] [--before path] [--little-raft path] [--workload put|get|range]
-//! [--rounds 5] [--seconds 5] [--clients 256] [--connections 16] [--bytes 256] [--all-members]
-//! [--dir path] [--json]`
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -12,33 +8,60 @@ mod workload;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use littleraft_benches::{Bound, Options, Report};
+use clap::Parser;
+use littleraft_benches::{Bound, Report, parse_seconds};
 use littleraft_launcher::{Addresses, Cluster};
 use workload::{Load, Round, Workload};
 
+#[derive(Parser)]
+struct Options {
+    /// The only workload to measure
+    #[arg(long)]
+    workload: Option<Workload>,
+    /// The number of measurements
+    #[arg(long, default_value = "5")]
+    rounds: usize,
+    /// The length of each measurement
+    #[arg(long, value_parser = parse_seconds, default_value = "5")]
+    seconds: Duration,
+    /// The number of clients
+    #[arg(long, default_value = "256")]
+    clients: usize,
+    /// The number of connections that they share
+    #[arg(long, default_value = "16")]
+    connections: usize,
+    /// The size of a value
+    #[arg(long, default_value = "256")]
+    bytes: usize,
+    /// Send requests to all members, and not only to the leader
+    #[arg(long)]
+    all_members: bool,
+    #[command(flatten)]
+    servers: common::Servers,
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
-    let options = Options::from_command_line();
+    let options = Options::parse();
     let load = Load {
-        clients: options.or("--clients", 256),
-        connections: options.or("--connections", 16),
-        bytes: options.or("--bytes", 256),
-        time: Duration::from_secs_f64(options.or("--seconds", 5.0)),
-        all_members: options.has("--all-members"),
+        clients: options.clients,
+        connections: options.connections,
+        bytes: options.bytes,
+        time: options.seconds,
+        all_members: options.all_members,
     };
-    let only = options.find("--workload");
-    let mut report = Report::new("server", &options);
-    for workload in only.map_or(Workload::ALL.to_vec(), |only| vec![only]) {
+    let mut report = Report::new("server", options.servers.flags.json);
+    for workload in options.workload.map_or(Workload::ALL.to_vec(), |only| vec![only]) {
         let mut clusters = Vec::new();
         let mut results = Vec::new();
-        for product in common::products(&options) {
+        for product in options.servers.products() {
             let members: [Addresses; 3] = std::array::from_fn(|_| Addresses::free());
-            let cluster = Cluster::start(&product, &members, &common::parent_dir(&options));
+            let cluster = Cluster::start(&product, &members, &options.servers.flags.dir);
             load.populate(&cluster).await;
             clusters.push(cluster);
             results.push((product.name, Vec::new()));
         }
-        for _ in 0..options.or("--rounds", 5) {
+        for _ in 0..options.rounds {
             for (cluster, (_, rounds)) in clusters.iter().zip(&mut results) {
                 rounds.push(load.measure(workload, cluster).await);
             }

@@ -1,7 +1,6 @@
 //! The clients and their requests.
 
 use std::fmt;
-use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::RangeRequest;
@@ -19,7 +18,7 @@ const KEYS: usize = 10_000;
 const RANGE_KEYS: usize = 1_000;
 
 /// The kind of request that the clients send. All reads are linearizable.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, clap::ValueEnum)]
 pub enum Workload {
     Put,
     Get,
@@ -37,15 +36,6 @@ impl fmt::Display for Workload {
             Self::Get => "get",
             Self::Range => "range",
         })
-    }
-}
-
-impl FromStr for Workload {
-    type Err = ();
-
-    fn from_str(name: &str) -> Result<Self, ()> {
-        let mut all = Self::ALL.into_iter();
-        all.find(|workload| workload.to_string() == name).ok_or(())
     }
 }
 

@@ -1,9 +1,6 @@
 //! Compares watches on single-member clusters of our server and etcd. Measures the latency from a
 //! write until 1,000 watchers receive it, and the memory use with one million keys and 10,000
 //! watches.
-//!
-//! `watches [--etcd path] [--before path] [--little-raft path] [--rounds 5] [--watchers 1000]
-//! [--writes 50] [--keys 1000000] [--watches 10000] [--dir path] [--json]`
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -13,8 +10,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use clap::Parser;
 use littleraft_api::etcdserverpb::{PutRequest, WatchResponse};
-use littleraft_benches::{Bound, Options, Report};
+use littleraft_benches::{Bound, Report};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::Streaming;
@@ -34,17 +32,34 @@ struct Delays {
     p99: f64,
 }
 
+#[derive(Parser)]
+struct Options {
+    /// The number of measurements
+    #[arg(long, default_value = "5")]
+    rounds: usize,
+    /// The number of watchers of each write
+    #[arg(long, default_value = "1000")]
+    watchers: usize,
+    /// The number of writes per measurement
+    #[arg(long, default_value = "50")]
+    writes: usize,
+    /// The number of keys with which memory is measured
+    #[arg(long, default_value = "1000000")]
+    keys: usize,
+    /// The number of watches with which memory is measured
+    #[arg(long, default_value = "10000")]
+    watches: usize,
+    #[command(flatten)]
+    servers: common::Servers,
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
-    let options = Options::from_command_line();
-    let rounds: usize = options.or("--rounds", 5);
-    let watchers = options.or("--watchers", 1000);
-    let writes = options.or("--writes", 50);
-    let keys = options.or("--keys", 1_000_000);
-    let watches = options.or("--watches", 10_000);
-    let mut report = Report::new("watches", &options);
-    let start = |product| Target::start(&product, &common::parent_dir(&options));
-    let targets: Vec<Target> = common::products(&options).into_iter().map(start).collect();
+    let options = Options::parse();
+    let Options { rounds, watchers, writes, keys, watches, .. } = options;
+    let mut report = Report::new("watches", options.servers.flags.json);
+    let start = |product| Target::start(&product, &options.servers.flags.dir);
+    let targets: Vec<Target> = options.servers.products().into_iter().map(start).collect();
     let mut delays: Vec<_> = targets.iter().map(|target| (target.name, Vec::new())).collect();
     for _ in 0..rounds {
         for (target, (_, delays)) in targets.iter().zip(&mut delays) {

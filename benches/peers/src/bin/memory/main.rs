@@ -8,11 +8,6 @@
 //!
 //! The benchmark prints both throughputs and their ratio. It has no pass threshold, because most
 //! applications are limited by disk and network latency.
-//!
-//! `memory [--rounds 5] [--seconds 2] [--clients COUNT] [--one-runtime] [--only ours|openraft]
-//! [--json]`
-//!
-//! `memory --before PROGRAM [--rounds 5] [--seconds 2] [--clients COUNT] [--json]`
 
 mod builds;
 mod openraft_side;
@@ -22,25 +17,50 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::{Options, Report, Spread};
+use clap::Parser;
+use littleraft_benches::{Report, Spread, parse_seconds};
 use tokio::runtime::{Builder, Runtime};
 
 /// The numbers of concurrent clients.
 const CLIENTS: [u64; 3] = [1, 64, 4096];
 
+#[derive(Parser)]
+struct Options {
+    /// The number of measurements
+    #[arg(long, default_value = "5")]
+    rounds: usize,
+    /// The length of each measurement
+    #[arg(long, value_parser = parse_seconds, default_value = "2")]
+    seconds: Duration,
+    /// The only number of clients to measure
+    #[arg(long)]
+    clients: Option<u64>,
+    /// Run all tasks on one runtime
+    #[arg(long)]
+    one_runtime: bool,
+    /// The only side to measure
+    #[arg(long, value_parser = ["ours", "openraft"])]
+    only: Option<String>,
+    /// Compare with this binary of another commit, instead of openraft
+    #[arg(long)]
+    before: Option<PathBuf>,
+    /// Print one JSON object at the end
+    #[arg(long)]
+    json: bool,
+}
+
 fn main() -> ExitCode {
-    let options = Options::from_command_line();
-    let rounds: usize = options.or("--rounds", 5);
-    let time = Duration::from_secs_f64(options.or("--seconds", 2.0));
-    let clients: Option<u64> = options.find("--clients");
-    let clients = clients.map_or(CLIENTS.to_vec(), |count| vec![count]);
-    let only: Option<String> = options.find("--only");
+    let options = Options::parse();
+    let rounds = options.rounds;
+    let time = options.seconds;
+    let clients = options.clients.map_or(CLIENTS.to_vec(), |count| vec![count]);
+    let only = &options.only;
     let is_selected = |side: &str| only.as_ref().is_none_or(|only| only == side);
-    let runtimes = Runtimes::start(options.has("--one-runtime"));
-    let mut report = Report::new("memory", &options);
+    let runtimes = Runtimes::start(options.one_runtime);
+    let mut report = Report::new("memory", options.json);
     for clients in clients {
-        if let Some(before) = options.find::<PathBuf>("--before") {
-            builds::compare(&mut report, &before, clients, rounds, time);
+        if let Some(before) = &options.before {
+            builds::compare(&mut report, before, clients, rounds, time);
             continue;
         }
         let mut ours = Vec::new();
