@@ -156,6 +156,10 @@ async fn check_services(
     Ok(())
 }
 
+fn split_list(list: &str) -> impl Iterator<Item = &str> {
+    list.trim().split_terminator(',').map(str::trim)
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
@@ -174,8 +178,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .listen(setting("RAFT_LISTEN", &address))
         .tls(Tls::from_secret_file(setting("SECRET_FILE", "cluster-secret")));
     let builder = match args.next() {
-        Some(addresses) => builder.join(addresses.split(',')).address(address),
-        None => builder.members((1..).zip(members.split(','))),
+        Some(addresses) => builder.join(split_list(&addresses)).address(address),
+        None => builder.members((1..).zip(split_list(&members))),
     };
     let admin = Admin::new().tokens(read_tokens(setting("TOKEN_FILE", "admin-token"))?);
     let builder = admin.serve(builder, setting("ADMIN_LISTEN", &local(9000)))?;

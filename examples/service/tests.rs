@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use littleraft_testing::{App, Test};
 use tokio::time::sleep;
 
-use crate::{Command, Registry, execute, lookup, watch};
+use crate::{Command, Registry, execute, lookup, split_list, watch};
 
 fn register(port: u16) -> Json<Command> {
     let name = port.to_string();
@@ -115,4 +115,11 @@ async fn registration_survives_a_restart_with_a_wrong_clock() {
         assert_eq!(cluster.assert_agreement(|registry| registry.services.len()).await, 1);
     })
     .await;
+}
+
+#[test]
+fn list_may_have_spaces_and_a_trailing_comma() {
+    assert!(split_list("a:1, b:2 ,\r").eq(["a:1", "b:2"]));
+    // The builder rejects the gap. Skipping it would change the ids that follow.
+    assert!(split_list("a:1,,c:3").eq(["a:1", "", "c:3"]));
 }

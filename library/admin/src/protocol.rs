@@ -148,5 +148,5 @@ fn problem(status: &Status) -> Option<String> {
 
 /// Describes the problem of a member that runs at `address` instead of its recorded address.
 pub(crate) fn describe_move(id: ReplicaId, address: &str) -> String {
-    format!("moved to {address}; run `member update {id}={address}`")
+    format!("moved to {address}; run `member update {id}={}`", littleraft_input::quote(address))
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use littleraft::internal::read_secret_file;
+use littleraft_input::read_secret_file;
 
 /// Reads a file with one token per line. Empty lines and lines that start with `#` are skipped.
 ///

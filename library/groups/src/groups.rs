@@ -7,6 +7,7 @@ use std::{io, path};
 use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{StartError, StopReason, TransferError};
 use littleraft::internal::TaskKind;
+use littleraft::internal::is_tcp_address;
 use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
@@ -149,7 +150,11 @@ impl<M: RawStateMachine> Groups<M> {
         members: impl IntoIterator<Item = (u64, impl ToString)>,
     ) -> Result<Replica<M>, Error> {
         let members = members.into_iter().map(|(id, address)| (id, address.to_string()));
-        self.replicas().create(group, members.collect())
+        let members: Vec<_> = members.collect();
+        if self.node().endpoint.is_tcp() {
+            check_addresses(&members).map_err(|source| Error::Start { group, source })?;
+        }
+        self.replicas().create(group, members)
     }
 
     /// Returns this host's replica of a group if it can serve requests, or `None` if another host
@@ -337,6 +342,16 @@ impl<M: RawStateMachine> Clone for Groups<M> {
 impl<M: RawStateMachine> Drop for Handle<M> {
     fn drop(&mut self) {
         self.0.node.request_stop();
+    }
+}
+
+/// The builder also rejects these addresses, but the host would then record a failed group.
+fn check_addresses(members: &[(u64, String)]) -> Result<(), StartError> {
+    match members.iter().find(|(_, address)| !is_tcp_address(address)) {
+        Some((id, address)) => Err(StartError::Config(format!(
+            "member {id} has an invalid address {address:?}; use the host:port of its host"
+        ))),
+        None => Ok(()),
     }
 }
 

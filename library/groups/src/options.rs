@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::thread;
 
 use littleraft::config::Tls;
+use littleraft::internal::is_tcp_address;
 use littleraft_core::join::is_wildcard;
 
 use crate::error::Error;
@@ -62,6 +63,8 @@ impl Options {
             "`id` is zero"
         } else if is_wildcard(&self.address) {
             "the other hosts cannot reach a wildcard `address`; set it as `listen` instead"
+        } else if !is_tcp_address(&self.address) {
+            "`address` is not a host:port"
         } else if [self.threads, self.pending_bytes, self.concurrent_snapshots].contains(&0) {
             "`threads`, `pending_bytes` or `concurrent_snapshots` is zero"
         } else {

@@ -11,6 +11,7 @@ mod faulty_disk;
 mod files;
 pub mod fixtures;
 mod relay;
+mod saved;
 mod seeds;
 mod skipped;
 mod wait;
@@ -23,6 +24,7 @@ pub use authority::{Authority, Issued, Side};
 pub use faulty_disk::FaultyDisk;
 pub use files::copy_dir;
 pub use relay::Relay;
+pub use saved::saved_forms;
 pub use seeds::seeds;
 pub use skipped::skipped;
 #[cfg(feature = "tokio")]

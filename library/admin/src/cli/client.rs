@@ -8,6 +8,7 @@ use axum::body::Body;
 use futures_util::future::join_all;
 use littleraft::config::Tls;
 use littleraft::membership::Member;
+use littleraft_input::split_list;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -27,10 +28,10 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// The flags that select a cluster.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Target {
-    /// Admin addresses of one or more replicas. Append the path of an endpoint that is nested in a
-    /// router. The scheme https:// is optional, and requires the TLS flags
+    /// Comma-separated admin addresses of replicas. Append the path of an endpoint that is nested
+    /// in a router. The scheme https:// is optional, and requires the TLS flags
     #[arg(long, global = true, env = "LITTLE_RAFT_ENDPOINTS")]
-    #[arg(value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(value_name = "HOST:PORT")]
     endpoints: Vec<String>,
     /// File with the replicas' admin token. If it has several, the first one is used
     #[arg(long, global = true, env = "LITTLE_RAFT_ADMIN_TOKEN_FILE")]
@@ -71,7 +72,11 @@ impl TlsArgs {
 
 impl Target {
     pub(super) fn endpoint_count(&self) -> usize {
-        self.endpoints.len()
+        self.endpoints().count()
+    }
+
+    fn endpoints(&self) -> impl Iterator<Item = &str> {
+        self.endpoints.iter().flat_map(|list| split_list(list))
     }
 
     /// Requests the status of all endpoints, or that of a `group` on each of them. A wrong address
@@ -86,7 +91,7 @@ impl Target {
             None => None,
         };
         let tls = self.tls.tls();
-        let addresses = self.endpoints.iter().map(|url| strip_scheme(url, tls.is_some()));
+        let addresses = self.endpoints().map(|url| strip_scheme(url, tls.is_some()));
         let addresses: Vec<&str> = addresses.collect::<io::Result<_>>()?;
         let http = Http { tls, token, allows_plain_text: self.allow_plain_text };
         Probed::new(http, &addresses, group).await

@@ -70,8 +70,8 @@ pub(super) struct MemberArg {
 /// Returns a message if the text has another form.
 pub(super) fn parse_member(text: &str) -> Result<(u64, String), String> {
     let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
-    match id.parse() {
-        Ok(id @ 1..) => Ok((id, address.to_owned())),
+    match id.trim().parse() {
+        Ok(id @ 1..) => Ok((id, address.trim().to_owned())),
         _ => Err(format!("invalid replica ID {id:?}")),
     }
 }

@@ -10,6 +10,7 @@ use crate::offline::{
 };
 use littleraft::membership::{Member, ReplicaId};
 use littleraft::raw::{DurableStateMachine, LogId};
+use littleraft_input::quote;
 use serde_json::json;
 
 use super::output::Output;
@@ -85,8 +86,7 @@ impl RecoverArgs {
             text += &describe_recovery(&recovered);
             cluster = recovered.cluster;
         } else {
-            let command = format!("recover --data-dir {}", dir.display());
-            text += &describe_consequences(&survivor, &command, "");
+            text += &describe_consequences(&survivor, &self.command(), "");
         }
         let json = json!({
             "cluster": format!("{cluster:x}"),
@@ -96,6 +96,14 @@ impl RecoverArgs {
             "is_recovered": self.accept_data_loss,
         });
         self.output.print(json, text)
+    }
+
+    fn command(&self) -> String {
+        let mut command = format!("recover --data-dir {}", quote(self.data_dir.display()));
+        if let Some(dir) = &self.state_dir {
+            command += &format!(" --state-dir {}", quote(dir.display()));
+        }
+        command
     }
 }
 

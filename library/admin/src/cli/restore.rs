@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use crate::offline::{Backup, Restoration};
 use littleraft::disk::{Disk, RealDisk};
+use littleraft::internal::is_tcp_address;
 use littleraft::raw::{DurableStateMachine, Stager};
+use littleraft_input::{is_host_and_port, split_list};
 use serde_json::json;
 
 use super::backup::{backup_error, verify};
@@ -40,15 +42,25 @@ pub(super) struct RestoreArgs {
     /// IDs and peer addresses of the new cluster's initial members. List only this replica, and add
     /// the others later, unless you restore the same backup on each of them. With --host-dir, list
     /// all hosts
-    #[arg(long, required = true, value_name = "ID=HOST:PORT")]
-    #[arg(value_delimiter = ',', value_parser = parse_member)]
-    members: Vec<(u64, String)>,
+    #[arg(long, required = true, value_name = "ID=HOST:PORT", value_parser = parse_members)]
+    members: Vec<MemberList>,
+    /// Accept addresses in any form, because the replicas do not use the built-in transport
+    #[arg(long, conflicts_with = "host_dir")]
+    custom_transport: bool,
     /// Token of the new cluster (`Config::token`) [default: that of the original cluster]
     #[arg(long, value_name = "NAME")]
     cluster_token: Option<String>,
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
+}
+
+/// One value of `--members`.
+#[derive(Clone, Debug)]
+struct MemberList(Vec<(u64, String)>);
+
+fn parse_members(list: &str) -> Result<MemberList, String> {
+    split_list(list).map(parse_member).collect::<Result<_, _>>().map(MemberList)
 }
 
 impl RestoreArgs {
@@ -96,7 +108,8 @@ impl RestoreArgs {
         dir: &Path,
         mut fill: impl FnMut(&Source, &Path) -> Result<u64, Error>,
     ) -> Result<(), Error> {
-        let Self { backup, id, members: hosts, group, .. } = self;
+        let Self { backup, id, group, .. } = self;
+        let hosts = &self.members();
         let host = HostRestore { backup, dir, id: *id, hosts, group: *group };
         let steps = host.plan()?;
         let sources = steps.iter().map(|step| self.source(&step.backup, &step.members));
@@ -124,12 +137,13 @@ impl RestoreArgs {
         data_dir: &Path,
         mut fill: impl FnMut(&Source, &Path) -> Result<u64, Error>,
     ) -> Result<(), Error> {
-        let source = self.source(&self.backup, &self.members)?;
+        let members = self.members();
+        let source = self.source(&self.backup, &members)?;
         let cluster = Staging::new(data_dir).restore(false, |dir| fill(&source, dir))?;
 
         let id = self.id;
         let index = source.backup.position().index;
-        let next_steps = match self.members.len() {
+        let next_steps = match members.len() {
             1 => NEXT_STEPS,
             _ => "Restore the same backup on each other member, and start all of them.",
         };
@@ -139,11 +153,26 @@ impl RestoreArgs {
         Output { json: self.json }.print(json, text)
     }
 
+    fn members(&self) -> Vec<(u64, String)> {
+        self.members.iter().flat_map(|list| list.0.clone()).collect()
+    }
+
     fn check_members(&self) -> io::Result<()> {
-        let (ids, addresses): (BTreeSet<_>, BTreeSet<_>) = self.members.iter().cloned().unzip();
-        let text = if !ids.contains(&self.id) {
+        let members = self.members();
+        let (ids, addresses): (BTreeSet<_>, BTreeSet<_>) = members.iter().cloned().unzip();
+        // As in the builder, a sole member may have a wildcard address.
+        let is_valid = if members.len() == 1 { is_host_and_port } else { is_tcp_address };
+        let invalid = addresses.iter().find(|address| !is_valid(address));
+        let text = if !self.custom_transport
+            && let Some(address) = invalid
+        {
+            format!(
+                "--members has an invalid address {address:?}; separate each ID=HOST:PORT with a \
+                 comma, or add --custom-transport if the replicas do not use TCP"
+            )
+        } else if !ids.contains(&self.id) {
             format!("--id {} is not listed in --members", self.id)
-        } else if ids.len().min(addresses.len()) < self.members.len() {
+        } else if ids.len().min(addresses.len()) < members.len() {
             "--members lists an ID or an address twice".into()
         } else {
             return Ok(());

@@ -8,6 +8,7 @@ mod commands;
 mod encryption;
 mod fixture;
 mod groups;
+mod input;
 mod killed;
 mod limits;
 mod metrics;

@@ -38,6 +38,11 @@ use crate::runtime::defer_wakeups;
 pub trait Network: Send + Sync {
     /// Sends or drops a frame, without blocking. Frames of one class should stay in order.
     fn send(&self, address: &str, class: MessageClass, frame: &[u8]);
+
+    /// Returns whether addresses must be `host:port`.
+    fn is_tcp(&self) -> bool {
+        false
+    }
 }
 
 /// The end of all connections on one host.
@@ -150,6 +155,10 @@ impl Endpoint {
 
     pub(crate) fn notify(&self, address: &str, group: u64, notice: &Notice) {
         self.outbox.push_notice(address, group, notice);
+    }
+
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.network.read().as_ref().is_some_and(|network| network.is_tcp())
     }
 
     /// Returns each address that a group has recently used.
@@ -289,6 +298,10 @@ impl Cluster for Link {
 
     fn max_message_bytes(&self) -> usize {
         littleraft_core::Message::DEFAULT_BYTES_MAX
+    }
+
+    fn is_tcp(&self) -> bool {
+        self.0.endpoint.is_tcp()
     }
 }
 

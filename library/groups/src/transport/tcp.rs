@@ -32,6 +32,10 @@ impl Network for Tcp {
     fn send(&self, address: &str, class: MessageClass, frame: &[u8]) {
         self.send_payload(address, class, frame);
     }
+
+    fn is_tcp(&self) -> bool {
+        true
+    }
 }
 
 struct Incoming(Arc<Endpoint>);

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
 use littleraft::config::Tls;
+use littleraft::membership::MemberChange;
 use littleraft::{Context, Replica, StateMachine};
 use littleraft_groups::{Error, Groups, Options};
 use littleraft_test_support::{Authority, FaultyDisk, Watchdog, eventually, free_address, until};
@@ -258,4 +259,30 @@ fn slow_start_does_not_stall_other_groups() {
         drop(closed);
     });
     groups.stop().wait().unwrap();
+}
+
+#[test]
+fn host_needs_a_host_and_a_port() {
+    let hosts = Hosts::new(1);
+    let mut options = hosts.options(1);
+    options.listen = Some(options.address.clone());
+    options.address += "\r";
+    let started = Groups::start(options, |_, builder| builder.start(Journal::default));
+    assert!(matches!(started, Err(Error::Options(_))));
+}
+
+#[test]
+fn member_needs_a_host_and_a_port() {
+    let hosts = Hosts::new(1);
+    let groups = hosts.start::<Journal>(hosts.options(1), 1);
+    for address in ["127.0.0.1", "127.0.0.1:2\r", "127.0.0.1:2;127.0.0.1:3"] {
+        let members = [hosts.members[0].clone(), (2, address.into())];
+        let error = groups.create(7, members).unwrap_err();
+        assert!(error.to_string().contains("host:port"), "{error}");
+        assert!(matches!(groups.get(7), Err(Error::NotOpen(7))));
+
+        let change = MemberChange::new().add_learner(2, address);
+        let error = groups.get(0).unwrap().change_members(change).wait().unwrap_err();
+        assert!(error.to_string().contains("host:port"), "{error}");
+    }
 }

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
+use littleraft_core::join::is_wildcard;
 use littleraft_core::{Codec, Member, ReplicaId};
+use littleraft_input::is_host_and_port;
 
 /// Returns the hash of a cluster token.
 pub fn token_hash(token: &str) -> u64 {
@@ -81,6 +83,12 @@ pub(crate) const ADDRESS_BYTES_MAX: usize = 1024;
 /// Returns whether an address from a peer can be used.
 pub(crate) fn is_valid_address(address: &str) -> bool {
     (1..=ADDRESS_BYTES_MAX).contains(&address.len())
+}
+
+/// Returns whether peers can dial `address` over TCP. Apply this only to new addresses, because a
+/// stored membership must always open.
+pub fn is_tcp_address(address: &str) -> bool {
+    is_host_and_port(address) && !is_wildcard(address)
 }
 
 #[cfg(test)]

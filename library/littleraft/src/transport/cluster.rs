@@ -37,6 +37,12 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Returns the size limit of an encoded message. Larger proposals are rejected.
     fn max_message_bytes(&self) -> usize;
+
+    /// Returns whether this is one of our TCP transports, whose addresses must be `host:port`.
+    #[doc(hidden)]
+    fn is_tcp(&self) -> bool {
+        false
+    }
 }
 
 impl fmt::Debug for dyn Cluster {

@@ -1,12 +1,25 @@
 //! Members that move, and how the others find them.
 
 use littleraft::membership::MemberChange;
+use littleraft::transport::{MemoryCluster, TcpCluster};
 use littleraft::{Builder, Replica};
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_status, await_voters, commands, make_leader, propose, remove,
 };
 use crate::common::{Journal, stop, wait};
+
+/// Text that ends like an address, or that was meant as one.
+const NOT_ADDRESSES: [&str; 8] = [
+    "127.0.0.1:7001;127.0.0.1:7002",
+    "127.0.0.1:7001,3=127.0.0.1:7002",
+    "2=127.0.0.1:7002",
+    "\u{feff}127.0.0.1:7002",
+    "\t127.0.0.1:7002",
+    "127.0.0.1:7002\r",
+    "127.0.1:7002",
+    "127.0.0.1",
+];
 
 /// Returns a builder for one of `count` initial members, with its data but the address of `host`.
 fn moved(hosts: &Hosts, id: u64, count: u64, host: u64) -> Builder<Journal> {
@@ -129,4 +142,54 @@ fn initial_member_moves_to_new_address() {
     wait(first.change_members(MemberChange::new().set_address(3, hosts.address(4)))).unwrap();
     let third = hosts.start(hosts.initial(3, 3).listen(hosts.address(4)));
     assert_eq!(commands(&third), [FIRST]);
+}
+
+#[track_caller]
+fn assert_invalid(result: Result<impl Sized, impl ToString>, address: &str) {
+    let error = result.err().expect(address).to_string();
+    assert!(error.contains(&format!("{address:?}")) && error.contains("host:port"), "{error}");
+}
+
+#[test]
+fn initial_member_needs_a_host_and_a_port() {
+    let hosts = Hosts::tcp();
+    for address in NOT_ADDRESSES {
+        let builder = hosts.builder(1).members([(1, address)]).listen(hosts.address(1));
+        assert_invalid(hosts.try_start(builder), address);
+        assert!(!hosts.data(1).exists());
+    }
+}
+
+#[test]
+fn contact_needs_a_host_and_a_port() {
+    let hosts = Hosts::tcp();
+    for address in NOT_ADDRESSES {
+        assert_invalid(hosts.try_start(hosts.joining(1, 2).join([address])), address);
+    }
+}
+
+#[test]
+fn new_member_needs_a_host_and_a_port() {
+    let hosts = Hosts::tcp();
+    let explicit = hosts.builder(2).members([(2, hosts.address(2))]);
+    for builder in [hosts.initial(1, 1), explicit.cluster(TcpCluster::new(Vec::new(), None))] {
+        let replica = hosts.start(builder);
+        for address in NOT_ADDRESSES {
+            let change = MemberChange::new().add_learner(3, address);
+            assert_invalid(wait(replica.change_members(change)), address);
+        }
+    }
+}
+
+#[test]
+fn stored_address_in_another_form_opens_and_can_be_corrected() {
+    let hosts = Hosts::tcp();
+    let custom = hosts.start(hosts.initial(1, 1).cluster(MemoryCluster::new().link(1)));
+    wait(custom.change_members(MemberChange::new().add_learner(2, NOT_ADDRESSES[0]))).unwrap();
+    stop([custom]);
+
+    let replica = hosts.start(hosts.initial(1, 1));
+    propose(&replica, "written");
+    assert_eq!(recorded_address(&replica, 2), NOT_ADDRESSES[0]);
+    wait(replica.change_members(MemberChange::new().set_address(2, hosts.address(2)))).unwrap();
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::pki_types::pem::{self, PemObject};
+use littleraft_input::pem;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
@@ -26,7 +26,7 @@ impl Files {
             .map_err(io::Error::other)?
             .with_root_certificates(self.roots()?)
             .with_client_auth_cert(certificates(&self.certificate)?, self.key()?)
-            .map_err(io::Error::other)
+            .map_err(|error| self.unusable_identity(&error))
     }
 
     pub(super) fn server(&self) -> io::Result<ServerConfig> {
@@ -37,25 +37,27 @@ impl Files {
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier.build().map_err(io::Error::other)?)
             .with_single_cert(certificates(&self.certificate)?, self.key()?)
-            .map_err(io::Error::other)
+            .map_err(|error| self.unusable_identity(&error))
+    }
+
+    fn unusable_identity(&self, error: &rustls::Error) -> io::Error {
+        let (certificate, key) = (self.certificate.display(), self.key.display());
+        io::Error::other(format!("{certificate} with the key {key}: {error}"))
     }
 
     fn key(&self) -> io::Result<PrivateKeyDer<'static>> {
-        PrivateKeyDer::from_pem_file(&self.key).map_err(|error| in_file(&self.key, &error))
+        pem::key(&self.key).map_err(io::Error::other)
     }
 
     fn roots(&self) -> io::Result<Arc<RootCertStore>> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates(&self.authorities)?);
+        for certificate in certificates(&self.authorities)? {
+            roots.add(certificate).map_err(io::Error::other)?;
+        }
         Ok(roots.into())
     }
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    all.map_err(|error| in_file(path, &error))
-}
-
-fn in_file(path: &Path, error: &pem::Error) -> io::Error {
-    io::Error::other(format!("{}: {error}", path.display()))
+    pem::certificates(path).map_err(io::Error::other)
 }

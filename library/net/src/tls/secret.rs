@@ -9,6 +9,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use littleraft_input::{read_secret_file, trim};
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
@@ -23,7 +24,6 @@ use rustls::{
 };
 
 use super::provider::provider;
-use crate::secret_file::{read_secret_file, trim};
 
 /// An eavesdropper sees the name of a key, and can test guesses against it offline.
 const SECRET_BYTES_MIN: usize = 32;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use littleraft_core::join::is_wildcard;
 use littleraft_core::{Change, Codec, Member, Membership, ReplicaId, Role, Timing};
 
-use crate::config::addresses::{ADDRESS_BYTES_MAX, is_same_address, is_valid_address};
+use crate::config::addresses::{
+    ADDRESS_BYTES_MAX, is_same_address, is_tcp_address, is_valid_address,
+};
 use crate::error::{MembersError, StartError};
 
 /// The size limit of metadata, which is part of every membership entry and snapshot.
@@ -247,7 +249,7 @@ impl MemberChange {
                     address.len()
                 ));
             }
-            if has_hosts && !is_host_and_port(address) {
+            if has_hosts && !is_tcp_address(address) {
                 return invalid(&format!("the address {address:?} is invalid; expected host:port"));
             }
         }
@@ -329,8 +331,18 @@ impl MemberRules {
         Ok(())
     }
 
+    /// Checks the addresses of the members through which a replica joins.
+    pub(crate) fn check_contacts(&self, addresses: &[String]) -> Result<(), StartError> {
+        match addresses.iter().find(|address| self.has_hosts && !is_tcp_address(address)) {
+            Some(address) => Err(StartError::Config(format!(
+                "`join` has an invalid address {address:?}; use the host:port of a member"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn is_usable(&self, address: &str) -> bool {
-        is_valid_address(address) && (!self.has_hosts || is_host_and_port(address))
+        is_valid_address(address) && (!self.has_hosts || is_tcp_address(address))
     }
 
     /// Marks the witnesses among the initial members, and checks the role of replica `id`.
@@ -379,12 +391,4 @@ pub(crate) fn to_members<I: Into<ReplicaId>, A: ToString>(
 ) -> Vec<Member> {
     let to_member = |(id, address): (I, A)| Member::voter(id, address.to_string());
     pairs.into_iter().map(to_member).collect()
-}
-
-fn is_host_and_port(address: &str) -> bool {
-    let Some((host, port)) = address.rsplit_once(':') else {
-        return false;
-    };
-    let is_host = !host.is_empty() && !host.contains(['/', '@', ' ']) && !is_wildcard(address);
-    is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
 }

@@ -1,7 +1,9 @@
 //! Files with secrets or tokens.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
+
+use crate::text::{read_text, trim};
 
 /// Reads a file with one secret per line, which errors call a `noun`. Empty lines and lines that
 /// start with `#` are skipped.
@@ -11,7 +13,7 @@ use std::{fs, io};
 /// character outside printable ASCII. The message includes the path.
 pub fn read_secret_file(path: &Path, noun: &str) -> io::Result<Vec<String>> {
     let shown = path.display();
-    let text = fs::read_to_string(path)
+    let text = read_text(path)
         .map_err(|error| io::Error::new(error.kind(), format!("cannot read {shown}: {error}")))?;
     let mut secrets = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(trim)) {
@@ -30,9 +32,4 @@ pub fn read_secret_file(path: &Path, noun: &str) -> io::Result<Vec<String>> {
         return Err(io::Error::other(format!("{shown} contains no {noun}")));
     }
     Ok(secrets)
-}
-
-/// Removes what an editor may add: white space, and a byte order mark.
-pub(crate) fn trim(line: &str) -> &str {
-    line.trim_start_matches('\u{feff}').trim()
 }
