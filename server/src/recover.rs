@@ -11,6 +11,7 @@ use littleraft_admin::offline::{
     Recovered, Recovery, Survivor, check_recovery, inspect_cluster, preserve_owner, recover_cluster,
 };
 use littleraft_cli::progress;
+use littleraft_input::quote;
 
 use crate::backup::bump::{self, Bump};
 use crate::data_dir::{DirError, check_layout, store_file};
@@ -140,7 +141,7 @@ fn recover(dir: &Path, bump: u64, store: &Store) -> Result<Recovered, RecoverErr
 
 fn print_consequences(survivor: &Survivor, args: &RecoverArgs) -> io::Result<()> {
     let amount = args.bump.bump_revision;
-    let mut command = format!("little-raft recover --data-dir {}", args.data_dir.display());
+    let mut command = format!("little-raft recover --data-dir {}", quote(args.data_dir.display()));
     if args.salvage {
         command += " --salvage";
     }
@@ -163,6 +164,6 @@ fn success_message(recovered: &Recovered, dir: &Path) -> String {
            little-raft member add NAME --peer-urls=http://HOST:PORT\n",
         recovered.survivor.replica,
         recovered.cluster,
-        dir.display(),
+        quote(dir.display()),
     )
 }

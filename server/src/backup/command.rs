@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
 use littleraft_cli::client::{ClientError, Connection, print_row, receive_backup, size};
+use littleraft_input::quote;
 use serde_json::json;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -219,8 +220,9 @@ fn success_message(restored: &RestoredMember) -> String {
     format!(
         "restored: {:x} of cluster {cluster:x}, in {dir}, starting at revision {revision}\n\
          Restore the other members from the same file with the same flags, then start them all:\n  \
-           little-raft serve --data-dir {dir} ...\n{note}",
-        id.0
+           little-raft serve --data-dir {} ...\n{note}",
+        id.0,
+        quote(&dir)
     )
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jsonwebtoken::Algorithm;
 use littleraft_cli::times;
+use littleraft_input::split_list;
 
 /// The type of token issued after password authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ const METHODS: &str =
 
 /// Parses the value of `--auth-token`.
 pub(super) fn auth_token(text: &str) -> Result<AuthToken, String> {
-    let mut options = text.split(',');
+    let mut options = split_list(text);
     match options.next() {
         Some("simple") => return Ok(AuthToken::Simple),
         Some("jwt") => {}

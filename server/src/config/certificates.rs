@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgAction, Args};
 
-use super::AllowedNames;
+use super::{AllowedNames, ConfigError};
 
 /// The certificates for https:// client URLs.
 #[derive(Args, Clone, Debug)]
@@ -22,7 +22,6 @@ pub struct ClientCertificateArgs {
     /// Requires --trusted-ca-file.
     #[arg(
         long,
-        requires_if("true", "trusted_ca_file"),
         default_value_t = false,
         default_missing_value = "true",
         num_args = 0..=1,
@@ -73,6 +72,15 @@ pub struct Certificates {
 }
 
 impl ClientCertificateArgs {
+    /// Returns an error if clients must have a certificate, but no CA could verify it.
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        if self.client_cert_auth && self.trusted_ca_file.is_none() {
+            Err(ConfigError::NoAuthority)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Returns the TLS configuration, or `None` if the flags do not enable TLS.
     pub(super) fn certificates(
         &self,

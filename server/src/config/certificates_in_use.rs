@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use littleraft_cli::trust::pem;
+use littleraft_input::pem;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::{ClientPort, PeerCertificateArgs, auto_tls};

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use super::urls::{parse, resolve, socket, split_list, url_list};
+use super::split_list;
+use super::urls::{parse, resolve, socket, url_list};
 use super::{Address, Certificates, ConfigError, ServeArgs};
 
 /// A client port.

@@ -32,6 +32,9 @@ pub enum ConfigError {
         /// The flags that configure a certificate.
         wanted: &'static str,
     },
+    /// Clients must have a certificate, but no CA is configured.
+    #[error("--client-cert-auth requires --trusted-ca-file")]
+    NoAuthority,
     /// A peer CA is configured together with `--peer-auto-tls`, which does not verify peers.
     #[error(
         "--peer-trusted-ca-file cannot be used with --peer-auto-tls, which does not authenticate \

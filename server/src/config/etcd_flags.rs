@@ -1,9 +1,10 @@
 //! etcd flags that `serve` does not use. They are accepted, with a warning, so that service
 //! definitions written for etcd still work.
 
+use clap::builder::{BoolishValueParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
-use super::ConfigError;
+use super::{ConfigError, split_list};
 
 /// The ignored flags. Each flag is paired with the value that matches this server's behavior. No
 /// warning is logged if the flag is set to that value.
@@ -185,7 +186,7 @@ impl FromArgMatches for EtcdFlags {
         let gates = matches.get_one::<String>("feature-gates");
         let mut checkpoints_leases = false;
         let mut has_other_gates = false;
-        for gate in gates.iter().flat_map(|list| list.split(',')) {
+        for gate in gates.iter().flat_map(|list| split_list(list)) {
             match parse_gate(gate) {
                 Some(("LeaseCheckpoint", is_enabled)) => checkpoints_leases = is_enabled,
                 // Checkpoints are always persistent.
@@ -209,9 +210,11 @@ impl Args for EtcdFlags {
             let arg = Arg::new(flag).long(flag).hide(true).action(ArgAction::Set);
             match default {
                 // As in Go, a boolean flag takes an optional value after an equals sign.
-                "true" | "false" => {
-                    arg.num_args(0..=1).require_equals(true).default_missing_value("true")
-                }
+                "true" | "false" => arg
+                    .value_parser(BoolishValueParser::new().map(|value| value.to_string()))
+                    .num_args(0..=1)
+                    .require_equals(true)
+                    .default_missing_value("true"),
                 _ => arg,
             }
         }))

@@ -1,9 +1,24 @@
 //! Go-style flag parsing, as in etcd: one dash is equivalent to two, an empty value is treated as
-//! unset, and the last value wins.
+//! unset, the last value wins, and a boolean has several spellings.
 
+use std::any::TypeId;
 use std::ffi::OsString;
 
-use clap::Command;
+use clap::builder::BoolishValueParser;
+use clap::{Arg, ArgAction, Command};
+
+/// Gives a boolean flag an optional value after an equals sign. It accepts the spellings of Go,
+/// such as `True` and `0`, and those of YAML 1.1, such as `yes` and `off`.
+pub(super) fn with_go_boolean(arg: Arg) -> Arg {
+    if arg.get_value_parser().type_id() != TypeId::of::<bool>() {
+        return arg;
+    }
+    arg.action(ArgAction::Set)
+        .value_parser(BoolishValueParser::new())
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
+}
 
 /// Rewrites the arguments of `serve` for clap.
 pub fn for_clap(serve: &Command, args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
@@ -15,14 +30,16 @@ pub fn for_clap(serve: &Command, args: impl IntoIterator<Item = OsString>) -> Ve
             Some((flag, value)) => (flag, Some(value)),
             None => (&text[..], None),
         };
-        let has_value = takes_value(serve, flag);
-        if has_value && value == Some("") {
-            continue;
+        let is_empty = match (find(serve, flag), value) {
+            (None, _) => false,
+            (Some(_), Some(value)) => value.is_empty(),
+            // The argument after a boolean flag is not its value.
+            (Some(known), None) if known.is_require_equals_set() => false,
+            (Some(_), None) => args.next_if(|next| next.is_empty()).is_some(),
+        };
+        if !is_empty {
+            rewritten.push(arg);
         }
-        if has_value && value.is_none() && args.next_if(|next| next.is_empty()).is_some() {
-            continue;
-        }
-        rewritten.push(arg);
     }
     rewritten
 }
@@ -39,11 +56,11 @@ fn with_two_dashes(arg: OsString) -> OsString {
     }
 }
 
-fn takes_value(serve: &Command, flag: &str) -> bool {
-    let named = flag.strip_prefix("--");
+/// Returns the flag with this name, if it takes a value.
+fn find<'a>(serve: &'a Command, flag: &str) -> Option<&'a Arg> {
+    let name = flag.strip_prefix("--")?;
     let mut all = serve.get_arguments();
-    let known = all.find(|arg| named.is_some() && arg.get_long() == named);
-    known.is_some_and(|arg| arg.get_action().takes_values())
+    all.find(|arg| arg.get_long() == Some(name) && arg.get_action().takes_values())
 }
 
 #[cfg(test)]
@@ -63,6 +80,7 @@ mod tests {
             (&["--name=", "--witness"], &["--witness"]),
             (&["-name", "", "--witness"], &["--witness"]),
             (&["--witness", ""], &["--witness", ""]),
+            (&["--client-cert-auth", ""], &["--client-cert-auth", ""]),
             (&["--initial-cluster", "a="], &["--initial-cluster", "a="]),
             (&["--initial-cluster=a="], &["--initial-cluster=a="]),
             (&["--quota-backend-bytes", "-1"], &["--quota-backend-bytes", "-1"]),

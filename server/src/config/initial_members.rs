@@ -136,6 +136,7 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
 fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
     let named = entry.split_once('=');
     let (name, url) = named.ok_or_else(|| ConfigError::BadEntry { entry: entry.into() })?;
+    let (name, url) = (name.trim(), url.trim());
     let address = authority("--initial-cluster", url)?;
     Ok(InitialMember {
         id: replica_id(url),

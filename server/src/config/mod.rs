@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use littleraft::config::Tls;
 use littleraft::membership::ReplicaId;
 use littleraft_cli::times::seconds;
+use littleraft_input::split_list;
 
 mod access;
 mod addresses;
@@ -52,11 +53,12 @@ pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
 pub use traces::{TraceArgs, TraceConfig};
 pub use urls::Address;
-pub(crate) use urls::{authority, parse, single_url, split_list};
+pub(crate) use urls::{authority, parse, single_url};
 use urls::{resolve, socket, url_list};
 
 /// Start a cluster member.
 #[derive(Args, Clone, Debug)]
+#[command(mut_args = go_flags::with_go_boolean)]
 pub struct ServeArgs {
     /// YAML configuration file whose keys are the names of these flags [default: none]. If set,
     /// other flags and environment variables are ignored.
@@ -126,7 +128,7 @@ pub struct ServeArgs {
     pub initial_witnesses: Option<String>,
     /// Run as a witness, which votes but stores no data. Two full members and a witness tolerate
     /// the loss of any one of them.
-    #[arg(long, help_heading = "Member")]
+    #[arg(long, default_value_t = false, help_heading = "Member")]
     pub witness: bool,
     /// Interval between leader heartbeats, in milliseconds.
     #[arg(
@@ -209,7 +211,7 @@ pub struct ServeArgs {
     #[arg(long, default_value = "info", value_parser = log_level, help_heading = "Monitoring")]
     pub log_level: tracing::Level,
     /// Exit when standard input is closed, so that the server does not outlive its parent process.
-    #[arg(long, hide = true)]
+    #[arg(long, default_value_t = false, hide = true)]
     pub exit_with_stdin: bool,
     /// etcd flags that are accepted but have no effect.
     #[command(flatten)]
@@ -335,6 +337,7 @@ impl Config {
     /// Returns an error if a flag is invalid or conflicts with another flag.
     pub fn new(args: &ServeArgs) -> Result<Self, ConfigError> {
         check_timing(args)?;
+        args.client_certificates.check()?;
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
         let recorded = recorded::find_member(args, &data_dir)?;

@@ -228,3 +228,18 @@ fn invalid_flags_report_the_reason() {
         assert!(error.contains(text), "{flags:?}: {error}");
     }
 }
+
+#[test]
+fn lists_may_have_spaces_and_a_trailing_comma() {
+    let parse = |flag: &str| format!("{:?}", config(&[flag]).expect(flag));
+    assert_eq!(
+        parse("--initial-cluster=default = http://localhost:2380, b= http://b:1,"),
+        parse("--initial-cluster=default=http://localhost:2380,b=http://b:1")
+    );
+    assert_eq!(
+        auth_token("jwt, sign-method=RS256, ttl=1m,"),
+        auth_token("jwt,sign-method=RS256,ttl=1m")
+    );
+    let line = Line::parse_from(["serve", "--feature-gates=LeaseCheckpoint=true,"]);
+    assert_eq!(line.serve.unused.warnings(), Ok(Vec::new()));
+}

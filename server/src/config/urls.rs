@@ -1,15 +1,12 @@
 //! Parsing of `http://host:port` URLs in flags.
 
 use std::fmt;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use super::ConfigError;
+use littleraft_input::{is_host, split_list};
 
-/// Splits a comma-separated flag value, ignoring empty items.
-pub(crate) fn split_list(flag: &str) -> impl Iterator<Item = &str> {
-    flag.split(',').map(str::trim).filter(|part| !part.is_empty())
-}
+use super::ConfigError;
 
 /// Returns the only URL in a flag.
 pub(crate) fn single_url<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, ConfigError> {
@@ -86,22 +83,6 @@ pub(crate) fn authority<'a>(flag: &'static str, url: &'a str) -> Result<&'a str,
     Ok(parse(flag, url)?.authority)
 }
 
-/// Returns whether `host` is a valid host name or IP address. A host whose last label is numeric
-/// must be a valid IPv4 address.
-fn is_host(host: &str) -> bool {
-    if let Some(rest) = host.strip_prefix('[') {
-        let address = rest.strip_suffix(']');
-        return address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
-    }
-    let mut labels = host.strip_suffix('.').unwrap_or(host).split('.');
-    let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
-    if labels.clone().next_back().is_some_and(is_number) {
-        return host.parse::<Ipv4Addr>().is_ok();
-    }
-    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    labels.all(|label| !label.is_empty() && label.len() < 64 && label.bytes().all(is_name_byte))
-}
-
 /// Resolves a `host:port` to a socket address.
 pub(super) fn resolve(flag: &'static str, address: &str) -> Result<SocketAddr, ConfigError> {
     let unresolved =
@@ -111,21 +92,4 @@ pub(super) fn resolve(flag: &'static str, address: &str) -> Result<SocketAddr, C
     // Prefer IPv4, because most clients try it first.
     let first = found.iter().find(|address| address.is_ipv4()).or(found.first());
     first.copied().ok_or_else(|| unresolved("unknown host".into()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hosts_are_names_or_ip_addresses() {
-        for host in ["h", "a_b", "db-1.local.", "10.0.0.1", "[::1]", "1a"] {
-            assert!(is_host(host), "{host}");
-        }
-        for host in
-            ["", ".", "a..b", "a b", "h:1", "u@h", "10.0.0", "10.0.0.256", "::1", "[::1", "[h]"]
-        {
-            assert!(!is_host(host), "{host}");
-        }
-    }
 }

@@ -64,7 +64,7 @@ impl Peers for Members {
 
     fn open(&self, urls: &str) -> BoxFuture<'static, io::Result<Body>> {
         let mut connection = self.connection.clone();
-        connection.endpoints = urls.split(',').map(str::to_owned).collect();
+        connection.endpoints = vec![urls.into()];
         if let Some(user) = &*self.user.lock() {
             // Send other members a token, never the password.
             let token = self.api.tokens.issue(&self.api.reader.auth(), user);

@@ -16,6 +16,7 @@ use littleraft::error::{JoinErrorKind, StartError};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
+use littleraft_input::quote;
 use tokio::sync::watch;
 
 use super::request_timeout;
@@ -124,7 +125,7 @@ async fn report_until_rejected<M: RawStateMachine>(
 
 /// Describes a wait in terms of the server's flags and commands. The library logs its own reason.
 fn hint(config: &Config, kind: &JoinErrorKind) -> Option<String> {
-    let Config { name, peer_url, .. } = config;
+    let (name, peer_url) = (quote(&config.name), quote(&config.peer_url));
     match kind {
         JoinErrorKind::MissingMembers(missing) => Some(format!(
             "a new cluster needs all initial members; waiting for {}",

@@ -88,15 +88,12 @@ pub fn serve(args: &ServeArgs) -> Result<(), ServeError> {
         start_logging(args);
         return serve_with(args);
     };
-    let (args, warnings) = config::file::read(path)?;
+    let args = config::file::read(path)?;
     start_logging(&args);
     let path = path.display();
     tracing::info!(
         "loaded configuration from {path}; other flags and environment variables are ignored"
     );
-    for warning in warnings {
-        tracing::warn!("{path}: {warning}");
-    }
     serve_with(&args)
 }
 

@@ -5,8 +5,8 @@ mod server;
 
 use std::path::PathBuf;
 
-use littleraft_cli::trust::pem::FileError;
 use littleraft_cli::trust::unsupported_hint;
+use littleraft_input::pem::FileError;
 use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::server::VerifierBuilderError;
 

@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use littleraft::config::Tls;
-use littleraft_cli::trust::pem::{certificates, key, revoked};
 use littleraft_cli::trust::{Condition, Trust};
+use littleraft_input::pem::{certificates, key, revoked};
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 

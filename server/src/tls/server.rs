@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use littleraft_cli::trust::pem::{certificates, key, revoked};
 use littleraft_cli::trust::{Condition, Trust};
+use littleraft_input::pem::{certificates, key, revoked};
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 

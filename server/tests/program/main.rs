@@ -32,6 +32,7 @@ mod fsync;
 mod gateway;
 mod healing;
 mod hostile_clients;
+mod input;
 mod jwt_keys;
 mod keep_alive;
 mod late_boot;

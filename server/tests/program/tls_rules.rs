@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use littleraft_cli::trust::pem::{certificates, key};
 use littleraft_cli::trust::{Trust, provider_with};
+use littleraft_input::pem::{certificates, key};
 use littleraft_test_support::{Authority, Issued, skipped, until};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tempfile::TempDir;

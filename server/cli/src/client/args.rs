@@ -27,7 +27,6 @@ pub struct Connection {
         env = "ETCDCTL_ENDPOINTS",
         global = true,
         default_value = "127.0.0.1:2379",
-        value_delimiter = ',',
         help_heading = "Connection options"
     )]
     pub endpoints: Vec<String>,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_api::NO_DATA;
+use littleraft_input::split_list;
 use tokio_rustls::rustls::ClientConfig;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
@@ -47,9 +48,9 @@ pub enum Kind {
 
 impl Endpoints {
     pub fn new(connection: &Connection) -> Result<Self, ClientError> {
-        let endpoint = |text: &String| {
+        let endpoint = |text: &str| {
             let url = if text.contains("://") {
-                text.clone()
+                text.to_owned()
             } else {
                 format!("{}://{text}", connection.tls.scheme())
             };
@@ -58,10 +59,13 @@ impl Endpoints {
             let endpoint = endpoint
                 .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
                 .keep_alive_timeout(KEEPALIVE_TIMEOUT);
-            Ok::<_, ClientError>((text.clone(), endpoint))
+            Ok::<_, ClientError>((text.to_owned(), endpoint))
         };
-        let endpoints = connection.endpoints.iter().map(endpoint);
+        let endpoints = connection.endpoints.iter().flat_map(|list| split_list(list)).map(endpoint);
         let endpoints: Vec<(String, Endpoint)> = endpoints.collect::<Result<_, _>>()?;
+        if endpoints.is_empty() {
+            return Err(ClientError::Usage("--endpoints is empty".into()));
+        }
         let has_tls = endpoints.iter().any(|(_, endpoint)| is_tls(endpoint));
         let config = has_tls.then(|| connection.tls.config()).transpose()?;
         Ok(Self {

@@ -8,6 +8,7 @@ use littleraft_api::etcdserverpb::{
     MoveLeaderRequest,
 };
 use littleraft_api::group::{AddWitnessRequest, SetPriorityRequest, SetTimingRequest};
+use littleraft_input::split_list;
 
 use super::ClientError;
 use crate::times::seconds;
@@ -58,7 +59,7 @@ pub struct AddArgs {
     /// Name of the new member.
     pub name: String,
     /// Peer URL of the new member, like http://10.0.0.4:2380.
-    #[arg(long, value_delimiter = ',', required = true)]
+    #[arg(long, required = true)]
     pub peer_urls: Vec<String>,
     /// Add the member as a learner, which does not vote until it is promoted.
     #[arg(long)]
@@ -70,11 +71,11 @@ pub struct AddArgs {
 
 impl AddArgs {
     pub fn request(&self) -> MemberAddRequest {
-        MemberAddRequest { peer_ur_ls: self.peer_urls.clone(), is_learner: self.learner }
+        MemberAddRequest { peer_ur_ls: urls(&self.peer_urls), is_learner: self.learner }
     }
 
     pub fn witness_request(&self) -> AddWitnessRequest {
-        AddWitnessRequest { name: self.name.clone(), peer_urls: self.peer_urls.clone() }
+        AddWitnessRequest { name: self.name.clone(), peer_urls: urls(&self.peer_urls) }
     }
 }
 
@@ -110,13 +111,13 @@ pub struct UpdateArgs {
     /// Member ID in hexadecimal, as printed by `member list`.
     pub id: String,
     /// New peer URL of the member.
-    #[arg(long, value_delimiter = ',', required = true)]
+    #[arg(long, required = true)]
     pub peer_urls: Vec<String>,
 }
 
 impl UpdateArgs {
     pub fn request(&self) -> Result<MemberUpdateRequest, ClientError> {
-        Ok(MemberUpdateRequest { id: id(&self.id)?, peer_ur_ls: self.peer_urls.clone() })
+        Ok(MemberUpdateRequest { id: id(&self.id)?, peer_ur_ls: urls(&self.peer_urls) })
     }
 }
 
@@ -173,6 +174,10 @@ fn id(text: &str) -> Result<u64, ClientError> {
             "bad member ID arg {text:?} ({error}), expecting ID in Hex as printed by `member list`"
         ))
     })
+}
+
+fn urls(lists: &[String]) -> Vec<String> {
+    lists.iter().flat_map(|list| split_list(list)).map(Into::into).collect()
 }
 
 #[cfg(test)]

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
 use hyper_util::rt::TokioIo;
+use littleraft_input::pem::{FileError, certificates, key};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -27,7 +29,6 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 use super::ClientError;
-use crate::trust::pem::{FileError, certificates, key};
 use crate::trust::{Trust, provider};
 
 /// How long to wait for the server to reject the client certificate.
@@ -59,6 +60,7 @@ pub struct TlsArgs {
         num_args = 0..=1,
         require_equals = true,
         action = ArgAction::Set,
+        value_parser = BoolishValueParser::new(),
         help_heading = "TLS options"
     )]
     pub insecure_skip_tls_verify: bool,
@@ -73,6 +75,7 @@ pub struct TlsArgs {
         num_args = 0..=1,
         require_equals = true,
         action = ArgAction::Set,
+        value_parser = BoolishValueParser::new(),
         help_heading = "TLS options"
     )]
     pub insecure_transport: bool,

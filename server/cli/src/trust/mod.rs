@@ -2,7 +2,6 @@
 //! tools.
 
 mod ca_flag;
-pub mod pem;
 
 use std::fmt;
 use std::sync::Arc;
@@ -93,6 +92,7 @@ pub fn provider_with(cipher_suites: &[u16]) -> CryptoProvider {
 
 fn roots(authorities: Vec<CertificateDer<'static>>) -> Arc<RootCertStore> {
     let mut roots = RootCertStore::empty();
+    // Only the system's certificates can be unparsable, because the PEM reader rejects those.
     roots.add_parsable_certificates(authorities);
     roots.into()
 }

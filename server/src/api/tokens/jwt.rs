@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use jsonwebtoken::errors::{ErrorKind, Result as Parsed};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use littleraft_input::{pem, read_text};
 use rcgen::KeyPair;
 use tonic::Status;
 
@@ -24,6 +25,9 @@ pub enum JwtError {
         /// The reason.
         reason: io::Error,
     },
+    /// The file of the private key is unreadable, or has no usable key.
+    #[error("--auth-token: {0}")]
+    Pem(#[from] pem::FileError),
     /// A file contains no valid key for the signing algorithm.
     #[error(
         "--auth-token: {} contains no valid {method:?} key ({reason}); use an unencrypted PEM file",
@@ -64,19 +68,12 @@ impl Jwt {
     /// Returns an error if a key is invalid or the keys do not match.
     pub fn new(args: JwtArgs) -> Result<Self, JwtError> {
         let method = args.sign_method;
-        let (sign, verify) = readers(method);
-        let sign = |file: &[u8]| {
-            if is_hmac(method) { sign(file) } else { sign(to_pkcs8(file, method)?.as_bytes()) }
+        let (signing, verifying) = match (args.private.as_deref(), args.public.as_deref()) {
+            (Some(secret), _) if is_hmac(method) => secret_keys(secret, method)?,
+            (Some(private), public) => key_pair(private, public, method)?,
+            (None, Some(public)) if !is_hmac(method) => (None, public_key(public, method)?),
+            _ => return Err(JwtError::NoKey),
         };
-        let private = args.private.as_deref();
-        let public = args.public.as_deref();
-        let signing = private.map(|path| key(path, method, sign)).transpose()?;
-        let verifying = match (private, public) {
-            (Some(secret), _) if is_hmac(method) => key(secret, method, verify),
-            (_, Some(public)) if !is_hmac(method) => key(public, method, verify),
-            (Some(private), _) => key(private, method, |pem| verify(&public_part(pem, method)?)),
-            _ => Err(JwtError::NoKey),
-        }?;
         let jwt = Self { args, signing, verifying };
         jwt.check_key_pair()?;
         Ok(jwt)
@@ -124,13 +121,45 @@ impl Jwt {
     }
 }
 
+/// The keys for signing, if there is one, and for verifying.
+type Keys = (Option<EncodingKey>, DecodingKey);
+
+/// Reads a secret. As in etcd, it is not text, so each byte of the file counts.
+fn secret_keys(path: &Path, method: Algorithm) -> Result<Keys, JwtError> {
+    let secret = fs::read(path).map_err(|reason| JwtError::File { path: path.into(), reason })?;
+    let signing = EncodingKey::from_secret(&secret).map_err(invalid(path, method))?;
+    let verifying = DecodingKey::from_secret(&secret).map_err(invalid(path, method))?;
+    Ok((Some(signing), verifying))
+}
+
+/// Reads a private key, and the public key or derives it.
+fn key_pair(private: &Path, public: Option<&Path>, method: Algorithm) -> Result<Keys, JwtError> {
+    let invalid = invalid(private, method);
+    let (sign, verify) = readers(method);
+    let pkcs8 = to_pkcs8(&pem::key(private)?, method).map_err(&invalid)?;
+    let signing = sign(pkcs8.as_bytes()).map_err(&invalid)?;
+    let verifying = match public {
+        Some(public) => public_key(public, method)?,
+        None => public_part(&pkcs8).and_then(|pem| verify(pem.as_bytes())).map_err(&invalid)?,
+    };
+    Ok((Some(signing), verifying))
+}
+
+fn public_key(path: &Path, method: Algorithm) -> Result<DecodingKey, JwtError> {
+    let (_, verify) = readers(method);
+    let pem = read_text(path).map_err(|reason| JwtError::File { path: path.into(), reason })?;
+    verify(pem.as_bytes()).map_err(invalid(path, method))
+}
+
+fn invalid(path: &Path, method: Algorithm) -> impl Fn(jsonwebtoken::errors::Error) -> JwtError {
+    move |reason| JwtError::Key { path: path.into(), method, reason }
+}
+
 type Reader<T> = fn(&[u8]) -> Parsed<T>;
 
-/// Returns the key parsers for a signing algorithm.
 fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
     use Algorithm::{ES256, ES384, EdDSA};
     match method {
-        _ if is_hmac(method) => (EncodingKey::from_secret, DecodingKey::from_secret),
         ES256 | ES384 => (EncodingKey::from_ec_pem, DecodingKey::from_ec_pem),
         EdDSA => (EncodingKey::from_ed_pem, DecodingKey::from_ed_pem),
         _ => (EncodingKey::from_rsa_pem, rsa_public_key),
@@ -158,29 +187,17 @@ fn is_hmac(method: Algorithm) -> bool {
     [HS256, HS384, HS512].contains(&method)
 }
 
-fn key<T>(
-    path: &Path,
-    method: Algorithm,
-    read: impl Fn(&[u8]) -> Parsed<T>,
-) -> Result<T, JwtError> {
-    let path = path.to_owned();
-    match fs::read(&path) {
-        Err(reason) => Err(JwtError::File { path, reason }),
-        Ok(bytes) => read(&bytes).map_err(|reason| JwtError::Key { path, method, reason }),
-    }
-}
-
-/// Derives the public key from a private key. Both are PEM-encoded.
-fn public_part(private: &[u8], method: Algorithm) -> Parsed<Vec<u8>> {
-    let pair = KeyPair::from_pem(&to_pkcs8(private, method)?);
-    let pair = pair.map_err(|_| ErrorKind::InvalidKeyFormat)?;
-    Ok(pair.public_key_pem().into())
+/// Derives the public key from a PKCS #8 private key. Both are PEM-encoded.
+fn public_part(private: &str) -> Parsed<String> {
+    let pair = KeyPair::from_pem(private).map_err(|_| ErrorKind::InvalidKeyFormat)?;
+    Ok(pair.public_key_pem())
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use littleraft_test_support::saved_forms;
     use tempfile::NamedTempFile;
 
     use super::*;
@@ -202,7 +219,7 @@ mod tests {
         }
     }
 
-    fn file(text: &str) -> NamedTempFile {
+    fn file(text: impl AsRef<[u8]>) -> NamedTempFile {
         let file = NamedTempFile::new().expect("temp dir should be writable");
         fs::write(&file, text).expect("file should be writable");
         file
@@ -226,9 +243,9 @@ mod tests {
         let generate = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
         let pair = generate().expect("key generation should succeed");
         let other = generate().expect("key generation should succeed");
-        let private = file(&pair.serialize_pem());
-        let public = file(&pair.public_key_pem());
-        let other_public = file(&other.public_key_pem());
+        let private = file(pair.serialize_pem());
+        let public = file(pair.public_key_pem());
+        let other_public = file(other.public_key_pem());
         let tokens = |private, public| {
             let jwt = Jwt::new(args(Algorithm::ES256, private, public));
             jwt.map(|jwt| Tokens::Jwt(jwt.into()))
@@ -251,11 +268,23 @@ mod tests {
         assert!(signer.caller(&later, &token).is_none());
         for (private, public, text) in [
             (Some(&private), Some(&other_public), "does not match priv-key"),
-            (Some(&public), None, "contains no valid ES256 key"),
+            (Some(&public), None, "contains no private key"),
             (None, None, "set priv-key=FILE"),
         ] {
             let error = tokens(private, public).err().expect("keys should be rejected");
             assert!(error.to_string().contains(text), "{error}");
+        }
+    }
+
+    #[test]
+    fn keys_are_read_in_each_saved_form() {
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
+        let pair = pair.expect("key generation should succeed");
+        let public = saved_forms(&pair.public_key_pem());
+        for ((form, private), (_, public)) in saved_forms(&pair.serialize_pem()).iter().zip(public)
+        {
+            Jwt::new(args(Algorithm::ES256, Some(&file(private)), Some(&file(public))))
+                .expect(form);
         }
     }
 

@@ -3,15 +3,13 @@
 use jsonwebtoken::Algorithm;
 use jsonwebtoken::errors::{ErrorKind, Result};
 use pem::Pem;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{AlgorithmIdentifier, PrivateKeyDer, alg_id};
 
-/// Converts the first private key in a PEM file from PKCS #1, SEC1 or PKCS #8 to PEM-encoded
-/// PKCS #8. The key is not validated: a SEC1 key is assumed to be on the curve of `method`.
-pub(super) fn to_pkcs8(file: &[u8], method: Algorithm) -> Result<String> {
-    let key = PrivateKeyDer::from_pem_slice(file).map_err(|_| ErrorKind::InvalidKeyFormat)?;
+/// Converts a private key from PKCS #1, SEC1 or PKCS #8 to PEM-encoded PKCS #8. The key is not
+/// validated: a SEC1 key is assumed to be on the curve of `method`.
+pub(super) fn to_pkcs8(key: &PrivateKeyDer<'_>, method: Algorithm) -> Result<String> {
     let der = key.secret_der();
-    let pkcs8 = match (&key, method) {
+    let pkcs8 = match (key, method) {
         (PrivateKeyDer::Pkcs8(_), _) => der.to_vec(),
         (PrivateKeyDer::Pkcs1(_), _) => wrap(alg_id::RSA_ENCRYPTION, der),
         (PrivateKeyDer::Sec1(_), Algorithm::ES256) => wrap(alg_id::ECDSA_P256, der),

@@ -242,10 +242,10 @@ impl Printer {
             entries.collect::<Vec<_>>().join(",")
         };
         let initial_cluster: Vec<String> = response.members.iter().map(urls).collect();
-        writeln!(self.out, "\nETCD_NAME={name:?}")?;
-        writeln!(self.out, "ETCD_INITIAL_CLUSTER={:?}", initial_cluster.join(","))?;
-        let peer_urls = added.peer_ur_ls.join(",");
-        writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={peer_urls:?}")?;
+        writeln!(self.out, "\nETCD_NAME={}", double_quoted(name))?;
+        writeln!(self.out, "ETCD_INITIAL_CLUSTER={}", double_quoted(&initial_cluster.join(",")))?;
+        let peer_urls = double_quoted(&added.peer_ur_ls.join(","));
+        writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={peer_urls}")?;
         writeln!(self.out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"")?;
         if added.is_witness { writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"") } else { Ok(()) }
     }
@@ -411,6 +411,13 @@ fn table(titles: &[&str], rows: &[Vec<String>]) -> String {
         text += "|\n";
     }
     text + &rule
+}
+
+/// Quotes the value of a variable for a shell or for systemd. Scripts expect etcdctl's double
+/// quotes even if the value needs none.
+fn double_quoted(value: &str) -> String {
+    let escape = |text: String, special| text.replace(special, &format!("\\{special}"));
+    format!("\"{}\"", ['\\', '"', '$', '`'].into_iter().fold(value.into(), escape))
 }
 
 #[cfg(test)]
