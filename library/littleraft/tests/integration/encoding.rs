@@ -277,7 +277,7 @@ fn deep_newtype_is_not_encoded() {
     with_default_stack(|| {
         let deep = (0..1_000_000).fold(Wrapper(None), |inner, _| Wrapper(Some(inner.into())));
         let error = Cell::<Wrapper>::COMMAND_ENCODING.encode(&deep).unwrap_err();
-        assert!(error.to_string().starts_with("depth limit exceeded"), "{error}");
+        assert_eq!(error.to_string(), "depth limit exceeded");
     });
 }
 
