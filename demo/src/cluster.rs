@@ -84,32 +84,31 @@ impl Cluster {
         Some(id)
     }
 
-    /// Kills a replica's process, which gets no chance to clean up.
-    pub fn kill(&self, id: u64) {
+    /// Kills a replica's process, which gets no chance to clean up. Returns `false` if it has
+    /// already been killed.
+    pub fn kill(&self, id: u64) -> bool {
+        let mut state = self.state();
+        let Some(process) = state.replicas.get_mut(&id).and_then(Option::take) else {
+            return false;
+        };
         // Add the event first, so that it precedes the election in the timeline. The election can
         // finish before the process has exited.
-        self.add_event(
-            true,
-            format!("Replica {id} was killed (SIGKILL)."),
-            format!("副本 {id} 已被杀死（SIGKILL）。"),
-        );
-        self.state().replicas.entry(id).and_modify(|process| *process = None);
+        state.events.push(event(id, true, "was killed (SIGKILL)", "已被杀死（SIGKILL）"));
+        drop(process);
+        true
     }
 
     /// Deletes everything that a killed replica has stored.
     pub fn wipe(&self, id: u64) -> Result<(), DemoError> {
         fs::remove_dir_all(self.disk(id)).map_err(DemoError::system("wipe a disk"))?;
-        self.add_event(
-            false,
-            format!("The disk of replica {id} was wiped."),
-            format!("副本 {id} 的磁盘已被清空。"),
-        );
+        self.add_event(id, false, "has lost its disk, which was wiped", "的磁盘已被清空");
         Ok(())
     }
 
-    /// Kills a replica that is no longer a member, and forgets it.
-    pub fn forget(&self, id: u64) {
-        self.state().replicas.remove(&id);
+    /// Kills a replica that is no longer a member, and forgets it. Returns `false` if it was
+    /// already forgotten.
+    pub fn forget(&self, id: u64) -> bool {
+        self.state().replicas.remove(&id).is_some()
     }
 
     pub fn set_paused(&self, id: u64, is_paused: bool) -> io::Result<()> {
@@ -181,16 +180,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds an event to the dashboard's timeline. If `is_cause` is set, the dashboard may show it
-    /// as the cause of a leader change.
-    pub fn add_event(&self, is_cause: bool, en: String, zh: String) {
-        self.state().events.push(PageEvent {
-            time: littleraft_dashboard::now(),
-            replica: None,
-            kind: Kind::Remark,
-            is_cause,
-            text: Text { en, zh },
-        });
+    /// Adds an action to the dashboard's timeline, as a sentence without its subject, which is
+    /// replica `id`. If `is_cause` is set, it explains the end of that replica's leadership.
+    pub fn add_event(&self, id: u64, is_cause: bool, en: &str, zh: &str) {
+        self.state().events.push(event(id, is_cause, en, zh));
     }
 
     pub fn take_events(&self) -> Vec<PageEvent> {
@@ -219,5 +212,15 @@ impl Cluster {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
+    }
+}
+
+fn event(id: u64, is_cause: bool, en: &str, zh: &str) -> PageEvent {
+    PageEvent {
+        time: littleraft_dashboard::now(),
+        replica: Some(id.to_string()),
+        kind: Kind::Remark,
+        is_cause,
+        text: Text { en: en.into(), zh: zh.into() },
     }
 }

@@ -49,7 +49,9 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
         }
         Action::Kill { replica } => {
             let id = find(cluster, &replica)?;
-            cluster.kill(id);
+            if !cluster.kill(id) {
+                return Err(format!("replica {id} is already down").into());
+            }
             (format!("Replica {id} was killed."), format!("副本 {id} 已被杀死。"))
         }
         Action::Start { replica } => {
@@ -80,7 +82,9 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
         Action::Replace { replica } => {
             let id = find(cluster, &replica)?;
             cluster.client.remove(healthy()?, id).await?;
-            cluster.forget(id);
+            if !cluster.forget(id) {
+                return Err(format!("replica {id} has already been replaced").into());
+            }
             add(cluster)?
         }
         Action::Add => add(cluster)?,
@@ -98,10 +102,8 @@ fn add(cluster: &Cluster) -> ActionResult<(String, String)> {
 
 /// Adds a sentence about a replica to the timeline, and returns it.
 fn announce(cluster: &Cluster, id: u64, is_cause: bool, en: &str, zh: &str) -> (String, String) {
-    let en = format!("Replica {id} {en}.");
-    let zh = format!("副本 {id} {zh}。");
-    cluster.add_event(is_cause, en.clone(), zh.clone());
-    (en, zh)
+    cluster.add_event(id, is_cause, en, zh);
+    (format!("Replica {id} {en}."), format!("副本 {id} {zh}。"))
 }
 
 fn find(cluster: &Cluster, name: &str) -> ActionResult<u64> {

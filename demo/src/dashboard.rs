@@ -40,15 +40,17 @@ impl Peers for Replicas {
         self.0.ids().into_iter().map(|id| self.0.client.url(id, "dashboard")).collect()
     }
 
-    /// Adds the reason why a replica does not respond, which only the parent process has.
+    /// Adds the reason why a process does not respond, which only the parent has. A partition is
+    /// detected from the reports, as in any other cluster.
     fn adjust(&self, frame: &mut Frame) {
         frame.events.extend(self.0.take_events());
         for replica in &mut frame.replicas {
-            let process = replica.id.parse().map(|id| self.0.condition(id));
+            let Ok(process) = replica.id.parse().map(|id| self.0.condition(id)) else { continue };
+            replica.is_isolated = process == Condition::CutOff;
             replica.condition = match (process, replica.condition) {
-                (Ok(Condition::Runs), Condition::Silent) => Condition::Starts,
-                (Ok(Condition::Runs) | Err(_), reported) => reported,
-                (Ok(failed), _) => failed,
+                (Condition::Down | Condition::Paused, _) => process,
+                (_, Condition::Silent | Condition::Unknown) => Condition::Starts,
+                (_, reported) => reported,
             };
         }
         frame.replicas.retain(|replica| {

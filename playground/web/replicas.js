@@ -1,7 +1,6 @@
 // Each replica's state, log and controls.
 
 import { html } from './dashboard/preact.js';
-import { healthOf } from './dashboard/health.js';
 import { Log, StageLegend } from './dashboard/logs.js';
 import { Command, useActions } from './actions.js';
 import { isCut, pairsOf } from './network.js';
@@ -70,11 +69,12 @@ const meanings = {
 };
 
 function Legend({ cluster }) {
+  const all = cluster.replicas.filter(({ part }) => part === 'voter').length;
   return html`
     <p class="note">
       Each box is a log entry. <b>3@2</b> is the entry with index 3, created by the leader of term 2, and <b>0@0</b> stands for an empty log. A <b>no-op</b> is the empty entry
       with which each leader begins its term. The bar under a log shows how far each entry has progressed.
     </p>
-    <${StageLegend} health=${healthOf(cluster)} />
+    <${StageLegend} health=${{ all, needed: Math.floor(all / 2) + 1 }} />
     <dl class="meanings">${Object.entries(meanings).map(([label, meaning]) => html`<dt>${label}</dt><dd>${meaning}</dd>`)}</dl>`;
 }

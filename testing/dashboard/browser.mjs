@@ -28,3 +28,32 @@ export async function withPage(browser, server, view, use) {
     await fake.stop();
   }
 }
+
+/** Opens `url` for the duration of test `t`. A page error fails the test. */
+export async function openPage(t, browser, url, options = {}) {
+  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US', ...options });
+  const errors = [];
+  page.on('pageerror', error => errors.push(error));
+  page.setDefaultTimeout(60_000);
+  t.after(async () => {
+    await page.close();
+    if (errors.length) throw errors[0];
+  });
+  await page.goto(url);
+  return page;
+}
+
+/** Waits for a heading that contains or matches `name`. */
+export const heading = (page, name) => page.getByRole('heading', { name }).first().waitFor();
+
+/** Returns a function that lists each text that the elements at `selector` have had since this call. */
+export async function recordTexts(page, selector) {
+  const texts = await page.evaluateHandle(selector => {
+    const seen = new Set();
+    const record = () => document.querySelectorAll(selector).forEach(element => seen.add(element.textContent));
+    new MutationObserver(record).observe(document.body, { subtree: true, childList: true, characterData: true });
+    record();
+    return seen;
+  }, selector);
+  return () => texts.evaluate(seen => [...seen]);
+}

@@ -34,6 +34,6 @@ test('an unresponsive server is detected', () => withPage(browser, {}, {}, async
 }));
 
 test('a follower without peers does not report the other followers as failed', () => withPage(browser, { conditions: { 2: 'unknown' } }, {}, async page => {
-  await page.getByRole('heading', { name: /is the leader\. To see the other followers/ }).waitFor();
+  await page.getByRole('heading', { name: /is the leader, and writes continue\. The health of 1 of 3 is unknown/ }).waitFor();
   assert.equal(await page.locator('.verdict li, .majority, .strike').count(), 0);
 }));

@@ -38,3 +38,8 @@ test('a key can be written, read and watched, and the commands are quoted', () =
   await page.getByRole('button', { name: 'Stop watching' }).click();
   await page.getByRole('button', { name: 'Watch', exact: true }).waitFor();
 }));
+
+test('Enter in a field writes the key', () => withPage(browser, { mode: 'demo' }, {}, async page => {
+  await page.getByLabel('Value', { exact: true }).press('Enter');
+  await page.getByRole('log', { name: 'Responses' }).getByText('Done: put greeting.').waitFor();
+}));

@@ -21,14 +21,25 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
   const replicas = all.map(at => {
     const written = entries - (behind[at] ?? 0) - (condition(at) === 'runs' ? 0 : 900);
     const log = { written, flushed: written - (at === leaderIndex ? 4 : 2), committed: written - 9, applied: written - 12 };
-    const followers = running.filter(other => other !== at).map(other => ({ id: idOf(other), flushed: entries - (behind[other] ?? 0) - 2, round_trip: 0.41 + other }));
+    const followers = running.filter(other => other !== at).map(other => ({ id: idOf(other), flushed: entries - (behind[other] ?? 0) - 2, behind: (behind[other] ?? 0) + 2, round_trip: 0.41 + other }));
     return {
       id: idOf(at), name: name(at), state: at === leaderIndex ? 'leader' : leaderIndex === -1 && at === running[0] ? 'candidate' : 'follower', part: 'voter',
       condition: condition(at), term, leader: leaderIndex >= 0 ? idOf(leaderIndex) : undefined, log,
       ...(at === leaderIndex ? { followers, figures } : { timer: { elapsed: (time / 3) % 180, timeout: 300 + 40 * at } }),
     };
   });
-  return { time, replicas, ...(events ? { events } : {}) };
+  return { time, replicas, health: healthOf(replicas), ...(events ? { events } : {}) };
+}
+
+/** Imitates the server's verdict, for the few states that these frames have. */
+function healthOf(replicas) {
+  const count = condition => replicas.filter(replica => replica.condition === condition).length;
+  const [all, up, unreported] = [replicas.length, count('runs'), count('unknown')];
+  const needed = Math.floor(all / 2) + 1;
+  const leader = replicas.find(({ state }) => state === 'leader')?.name;
+  const verdicts = { noMajority: up < needed, noLeader: !leader, partial: unreported > 0, degraded: up < all, healthy: true };
+  const verdict = Object.keys(verdicts).find(name => verdicts[name]);
+  return { verdict, leader, all, up, down: count('down'), needed, members: all, unreported };
 }
 
 const event = (at, kind, en, zh, is_cause = false) => (time => ({ time, replica: at === null ? undefined : idOf(at), kind, is_cause, text: { en, zh } }));

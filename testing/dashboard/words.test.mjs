@@ -1,8 +1,9 @@
 // Checks that both languages define the same strings.
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { healthOf, levels } from '../../library/dashboard/web/health.js';
+import { levels, problemsOf } from '../../library/dashboard/web/health.js';
 
 globalThis.document = {};
 const { languages } = await import('../../library/dashboard/web/words.js');
@@ -17,22 +18,27 @@ test('English and Chinese have the same keys', () => {
   assert.deepEqual(keysOf(languages.en), keysOf(languages.zh));
 });
 
-test('every verdict has a sentence', () => {
-  const health = { ...healthOf({ replicas: [] }), leader: '1' };
+/** Returns the names of the variants of an enum that the server sends. */
+function variantsOf(name) {
+  const source = readFileSync(new URL('../../library/dashboard/src/frame.rs', import.meta.url), 'utf8');
+  const [, body] = source.match(new RegExp(`pub enum ${name} {([^}]*)}`));
+  return [...body.matchAll(/^ {4}(\w)(\w*),$/gm)].map(([, first, rest]) => first.toLowerCase() + rest);
+}
+
+test('every verdict has a severity and a sentence', () => {
+  assert.deepEqual(Object.keys(levels), variantsOf('Verdict'));
+  const health = { leader: '1', all: 3, up: 2, down: 1, needed: 2, members: 3, unreported: 1 };
   for (const verdict of Object.keys(levels)) {
     assert.match(languages.en[verdict](health), /\.$/);
     assert.match(languages.zh[verdict](health), /。$/);
   }
 });
 
-test('a fault of a state machine is shown, and the cluster is not called healthy', () => {
-  for (const kind of ['mismatch', 'outvoted', 'diverged', 'apply-paused', 'snapshot-failing']) {
+test('every fault is listed, and has a sentence', () => {
+  for (const variant of variantsOf('Fault')) {
+    const kind = variant.replace(/[A-Z]/g, letter => `-${letter.toLowerCase()}`);
     const leader = { id: '1', name: '1', part: 'voter', state: 'leader', condition: 'runs', faults: [kind] };
-    for (const others of [[], [{ id: '2', part: 'voter', condition: 'unknown' }]]) {
-      const { verdict, problems } = healthOf({ replicas: [leader, ...others] });
-      assert.equal(levels[verdict], 'warn');
-      assert.deepEqual(problems.map(problem => problem.kind), [kind]);
-    }
+    assert.deepEqual(problemsOf({ replicas: [leader] }).map(problem => problem.kind), [kind]);
     assert.match(languages.en.problem[kind]('1'), /^Replica 1/);
   }
 });

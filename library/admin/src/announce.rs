@@ -5,9 +5,8 @@ use std::time::Duration;
 use littleraft::Replica;
 use littleraft::membership::{Member, MemberChange};
 use littleraft::raw::RawStateMachine;
+use littleraft_dashboard::diagnosis::read_barrier;
 use tokio::time::sleep;
-
-use crate::ready::read_barrier;
 
 /// The backoff between attempts to announce a port.
 const BACKOFF: Duration = Duration::from_millis(100);

@@ -7,14 +7,13 @@ use littleraft::Builder;
 use littleraft::raw::RawStateMachine;
 use littleraft::request::WeakReplica;
 use littleraft::status::{Campaign, Event, State, Status};
+use littleraft_dashboard::diagnosis::is_read_replica;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{
     Gauge, Histogram, HistogramOpts, IntCounterVec, IntGauge, Opts, Registry, Result,
     exponential_buckets,
 };
-
-use crate::ready::is_read_replica;
 
 /// The name, the description and the value of each gauge that is derived from the status.
 const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[

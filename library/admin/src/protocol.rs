@@ -6,9 +6,10 @@ use std::time::Duration;
 use littleraft::config::Timing;
 use littleraft::membership::{Member, ReplicaId};
 use littleraft::status::Status;
+use littleraft_dashboard::diagnosis::Problem;
 use serde::{Deserialize, Serialize};
 
-use crate::ready::{NotReady, check_role};
+use crate::ready::{AWAITS_ROLE, NotReady};
 
 /// The timeout of a change, after which its outcome is reported as unknown.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -126,24 +127,21 @@ pub(crate) struct GroupReport {
 }
 
 fn problem(status: &Status) -> Option<String> {
-    let repair = status.repair.as_ref();
-    if let Some(reason) = &status.stopped {
-        Some(format!("stopped: {reason}"))
-    } else if let Some(reason) = NotReady::of_lifecycle(status) {
-        Some(reason.to_string())
-    } else if let Some(error) = &status.apply_error {
-        Some(error.to_string())
-    } else if let Some(repair) = repair.filter(|repair| repair.finished_at.is_none()) {
-        Some(format!("repairing: {}", repair.cause))
-    } else if let Some(error) = &status.snapshot_error {
-        Some(format!("snapshot problem: {error}"))
-    } else if let Some(address) = status.moved.get(&status.id) {
-        Some(describe_move(status.id, address))
-    } else if let Err(reason) = check_role(status) {
-        Some(reason.into())
-    } else {
-        status.leader.is_none().then(|| "no leader".into())
-    }
+    // This includes a shutdown of the process, which the status does not show.
+    let lifecycle = NotReady::of_lifecycle(status).map(|reason| reason.to_string());
+    Some(match Problem::of(status) {
+        Some(Problem::Stopped(reason)) => format!("stopped: {reason}"),
+        _ if lifecycle.is_some() => return lifecycle,
+        None | Some(Problem::RepairWaiting(_) | Problem::Joining(_) | Problem::Starting) => {
+            return lifecycle;
+        }
+        Some(Problem::Paused(error)) => error.to_string(),
+        Some(Problem::Repairing(cause)) => format!("repairing: {cause}"),
+        Some(Problem::SnapshotFailing(error)) => format!("snapshot problem: {error}"),
+        Some(Problem::Moved(address)) => describe_move(status.id, address),
+        Some(Problem::AwaitsRole) => AWAITS_ROLE.into(),
+        Some(Problem::NoLeader) => "no leader".into(),
+    })
 }
 
 /// Describes the problem of a member that runs at `address` instead of its recorded address.

@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use littleraft::Replica;
-use littleraft::error::{ReadError, Unavailable};
-use littleraft::membership::{ReplicaId, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
+use littleraft_dashboard::diagnosis::{Problem, has_role, read_barrier};
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -18,63 +17,28 @@ use crate::shutdown::is_shutting_down;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(50);
 
+/// Describes a replica that is neither a voter nor a read replica.
+pub(crate) const AWAITS_ROLE: &str = "catching up, or waiting for a change of its role";
+
 /// The reason why a replica cannot serve requests.
 #[derive(Debug, Error)]
 #[error("not ready: {0}")]
 pub(crate) struct NotReady(String);
 
 impl NotReady {
-    /// Returns the reason why the replica is waiting for its peers to repair or join, if it is.
-    fn of_wait(status: &Status) -> Option<Self> {
-        let repair = status.repair.as_ref();
-        if let Some(reason) = repair.and_then(|repair| repair.waiting.as_ref()) {
-            return Some(Self(format!("repair is waiting for peers: {reason}")));
-        }
-        Some(Self(format!("joining: {}", status.joining.as_ref()?)))
-    }
-
     /// Returns the reason if the replica is shutting down, stopped, waiting or starting.
     pub(crate) fn of_lifecycle(status: &Status) -> Option<Self> {
         if is_shutting_down() {
             return Some(Self("the process is shutting down".into()));
         }
-        if status.stopped.is_some() {
+        Some(Self(match Problem::of(status)? {
             // The reason is omitted, because it may quote the application's data.
-            return Some(Self("the replica has stopped".into()));
-        }
-        let is_starting = status.cluster_id.is_none();
-        Self::of_wait(status).or(is_starting.then(|| Self("the replica is starting".into())))
-    }
-}
-
-/// Returns whether member `id` is a learner that awaits neither a promotion nor a new data
-/// directory.
-pub(crate) fn is_read_replica(status: &Status, id: ReplicaId) -> bool {
-    status.membership.member(id).is_some_and(|member| {
-        (member.role, member.next_role) == (Role::Learner, Some(Role::Learner))
-            && !member.is_rejoining
-    })
-}
-
-/// Returns the reason if the replica is neither a voter nor a read replica.
-pub(crate) fn check_role(status: &Status) -> Result<(), &'static str> {
-    let has_role = status.is_voter || is_read_replica(status, status.id);
-    if has_role { Ok(()) } else { Err("catching up, or waiting for a change of its role") }
-}
-
-/// Completes a linearizable read, without keeping the replica running. A witness serves no reads,
-/// so it only needs a leader.
-pub(crate) fn read_barrier<M: RawStateMachine>(
-    replica: &Replica<M>,
-) -> impl Future<Output = Result<(), ReadError>> + use<M> {
-    let status = replica.status();
-    let read = (!status.is_witness()).then(|| replica.read(|_| ()));
-    async move {
-        match read {
-            Some(read) => read.await,
-            None if status.leader.is_some() && status.stopped.is_none() => Ok(()),
-            None => Err(Unavailable::NoLeader.into()),
-        }
+            Problem::Stopped(_) => "the replica has stopped".into(),
+            Problem::RepairWaiting(reason) => format!("repair is waiting for peers: {reason}"),
+            Problem::Joining(reason) => format!("joining: {reason}"),
+            Problem::Starting => "the replica is starting".into(),
+            _ => return None,
+        }))
     }
 }
 
@@ -96,10 +60,8 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
         }
         let reason = match timeout_at(deadline, read_barrier(replica)).await {
             // The role is checked after the read, because a lagging replica has an old membership.
-            Ok(Ok(())) => match check_role(&replica.status()) {
-                Ok(()) => return Ok(()),
-                Err(reason) => reason.to_owned(),
-            },
+            Ok(Ok(())) if has_role(&replica.status()) => return Ok(()),
+            Ok(Ok(())) => AWAITS_ROLE.to_owned(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
         };
@@ -108,36 +70,5 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
             return Err(NotReady(reason));
         }
         sleep_until(retry_at).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use littleraft::disk::MemoryDisk;
-    use littleraft::membership::{Member, Role};
-    use littleraft::transport::MemoryCluster;
-
-    use super::check_role;
-
-    include!("../doc/counter.rs");
-
-    #[test]
-    fn learner_has_its_role_unless_a_change_is_pending() {
-        let builder = Replica::builder(1).members([(1, "one"), (2, "two")]);
-        let builder = builder.disk(MemoryDisk::new()).cluster(MemoryCluster::new().link(1));
-        let mut status = builder.start(Counter::default).unwrap().status();
-        let mut has_role = |change: fn(&mut Member)| {
-            let own = &mut Arc::make_mut(&mut status.membership).members[0];
-            (own.role, own.next_role, own.is_rejoining) =
-                (Role::Learner, Some(Role::Learner), false);
-            change(own);
-            check_role(&status).is_ok()
-        };
-        assert!(has_role(|_| {}));
-        assert!(!has_role(|own| own.next_role = Some(Role::Voter)));
-        assert!(!has_role(|own| own.next_role = None));
-        assert!(!has_role(|own| own.is_rejoining = true));
     }
 }

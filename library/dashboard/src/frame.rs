@@ -21,9 +21,61 @@ pub struct Frame {
     pub time: f64,
     /// The replicas, sorted by name.
     pub replicas: Vec<Replica>,
+    /// The health of the cluster, which follows from the replicas.
+    pub health: Health,
     /// The events since the previous frame.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<PageEvent>,
+}
+
+/// The verdict on a cluster, and the numbers that explain it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Health {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The name of the leader.
+    pub leader: Option<String>,
+    /// The number of voters, including witnesses.
+    pub all: usize,
+    /// The number of voters that are running, and are not cut off from the leader.
+    pub up: usize,
+    /// The number of voters whose process is known to have ended.
+    pub down: usize,
+    /// The number of voters that form a quorum.
+    pub needed: usize,
+    /// The number of members, including learners.
+    pub members: usize,
+    /// The number of members that send no reports, but are not known to have failed.
+    pub unreported: usize,
+}
+
+/// Whether a cluster accepts writes, and whether its members are healthy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Verdict {
+    /// No member is known.
+    #[default]
+    Empty,
+    /// Too few voters are up.
+    NoMajority,
+    /// Too few voters are within reach, but the others could form a quorum among themselves.
+    OutOfReach,
+    /// Enough voters are running, but they have no leader.
+    NoLeader,
+    /// The replicas that report have no leader, and nothing is known about the others.
+    NotFollowing,
+    /// The leader's state machine is paused, so it rejects writes.
+    LeaderPaused,
+    /// The leader does not serve a read in time.
+    LeaderSlow,
+    /// Writes continue, but a voter is not up.
+    Degraded,
+    /// A quorum is up, but a member has a problem.
+    Faulty,
+    /// Writes continue and no problem is known, but some members send no reports.
+    Partial,
+    /// Every member reports that it is healthy.
+    Healthy,
 }
 
 /// The state of a replica at one point in time.
@@ -39,10 +91,16 @@ pub struct Replica {
     pub part: MemberRole,
     /// The condition of the process.
     pub condition: Condition,
-    /// Whether the replica has sent no report of its own, so that its log is unknown.
+    /// The last time at which a silent replica has responded, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_since: Option<f64>,
+    /// Whether the demo drops the replica's messages. It only selects a button.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_isolated: bool,
+    /// Whether the replica sends no reports of its own, so that its log is unknown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_inferred: bool,
-    /// The faults that the replica reports about its state machine.
+    /// The faults that the replica reports about itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
     /// The current term.
@@ -104,13 +162,13 @@ pub enum Condition {
     Silent,
     /// The dashboard has no information about the replica.
     Unknown,
-    /// The replica was started but is not responding yet.
+    /// The replica is starting.
     Starts,
     /// The replica is responding, but has not entered a cluster or is waiting for a repair.
     Joining,
     /// The process is paused.
     Paused,
-    /// The process is running but partitioned from its peers.
+    /// The replica reports to the dashboard, but does not respond to the leader.
     CutOff,
     /// The process is not running.
     Down,
@@ -128,8 +186,18 @@ pub enum Fault {
     Diverged,
     /// An error has paused the application of entries.
     ApplyPaused,
-    /// It cannot take a snapshot, or a follower cannot catch up from one.
+    /// It is repairing its data.
+    Repairing,
+    /// It cannot take a snapshot.
     SnapshotFailing,
+    /// It does not run at its recorded address.
+    Moved,
+    /// It is neither a voter nor a read replica.
+    AwaitsRole,
+    /// It has no leader.
+    NoLeader,
+    /// It does not serve a read in time.
+    CannotRead,
 }
 
 /// The positions in a replica's log, with `applied <= committed` and `flushed <= written`.
@@ -159,8 +227,11 @@ pub struct Timer {
 pub struct Follower {
     /// The follower's ID.
     pub id: String,
-    /// The index of the follower's last durable entry.
+    /// The index of the follower's last durable entry, or zero until it has responded.
     pub flushed: u64,
+    /// The number of the leader's entries that are not durable on the follower, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind: Option<u64>,
     /// The round-trip time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip: Option<f64>,

@@ -28,11 +28,14 @@
 //! # Reading the source
 //!
 //! A [`Recorder`] turns the status and the events of one replica into reports. `live/merge`
-//! combines the reports of all members into frames, and `live/http` streams these to the
-//! browser. The front end is in the `web` directory, and needs no build step.
+//! combines the reports of all members into frames with a verdict, and `live/http` streams these to
+//! the browser. The front end is in the `web` directory, and needs no build step.
 
 #![warn(missing_debug_implementations)]
 
+// `littleraft-admin` judges a replica by the same rules.
+#[doc(hidden)]
+pub mod diagnosis;
 // The demo and the playground produce frames of their own.
 #[doc(hidden)]
 pub mod frame;

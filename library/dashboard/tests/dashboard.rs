@@ -11,7 +11,7 @@ use littleraft::config::Config;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_dashboard::Dashboard;
-use littleraft_dashboard::frame::{Condition, Frame, State};
+use littleraft_dashboard::frame::{Condition, Frame, State, Verdict};
 use littleraft_test_support::{free_address, until};
 use tempfile::TempDir;
 
@@ -46,6 +46,21 @@ impl<const RELEASE: u8> StateMachine for Digest<RELEASE> {
     }
 
     fn restore(&mut self, _: Self) {}
+}
+
+/// A state machine that applies no command while the test holds [`STALL`].
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Stalling;
+
+static STALL: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
+impl StateMachine for Stalling {
+    type Command = ();
+    type Response = ();
+
+    fn apply(&mut self, (): (), _: &Context) {
+        drop(STALL.lock());
+    }
 }
 
 struct Cluster {
@@ -143,6 +158,22 @@ fn joining_replica_is_shown_without_the_reason() {
     assert!(frames.any(|frame| shows(&frame, Condition::Joining) && !frame.events.is_empty()));
     let _second = cluster.builder(2).start(Fragile::default).unwrap();
     assert!(frames.any(|frame| shows(&frame, Condition::Runs)));
+}
+
+#[test]
+fn replica_that_serves_no_read_is_not_healthy() {
+    let cluster = Cluster::new(1);
+    let (builder, routes) = Dashboard::new().attach(cluster.builder(1));
+    let replica = builder.start(Stalling::default).unwrap();
+    let address = free_address();
+    spawn_server(routes, address);
+    let mut verdicts = frames(address, "/frames").map(|frame| frame.health.verdict);
+    assert!(verdicts.any(|verdict| verdict == Verdict::Healthy));
+    let stall = STALL.lock();
+    let _proposal = replica.propose(());
+    assert!(verdicts.any(|verdict| verdict == Verdict::LeaderSlow));
+    drop(stall);
+    assert!(verdicts.any(|verdict| verdict == Verdict::Healthy));
 }
 
 #[test]

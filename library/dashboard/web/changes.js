@@ -16,12 +16,24 @@ export function lastChange({ changes, events }, frame) {
   // Exclude the events that led to the old leader's election.
   const begin = Math.max(previous?.time ?? 0, (previous?.endedAt ?? change.time) - BEFORE_MAX);
   const recent = events.filter(({ time }) => begin < time && time <= end);
-  const causes = recent.filter(event => event.is_cause);
-  if (!hasLeader) return { before: change.after, after: null, why: list(causes[0], causes.at(-1)) };
+  const failure = previous ? failureOf(previous, recent) : [];
+  if (!hasLeader) {
+    const election = recent.findLast(event => event.is_cause && event.kind === 'election' && event.frame.time >= change.endedAt);
+    return { before: change.after, after: null, why: list(...failure, election) };
+  }
+  // The last election event of the new leader records that it was elected.
   const ofNewLeader = recent.filter(event => event.replica === change.after.id && event.kind === 'election');
-  // The first causal event describes the old leader's failure. The last election event of the new
-  // leader records that it was elected.
-  return { before: previous?.after, after: change.after, why: list(causes[0], ofNewLeader.findLast(event => event.is_cause), ofNewLeader.at(-1)) };
+  return { before: previous?.after, after: change.after, why: list(...failure, ofNewLeader.findLast(event => event.is_cause), ofNewLeader.at(-1)) };
+}
+
+/**
+ * Returns the events that explain the end of a leadership: the last action on the leader, unless that
+ * has undone a fault, and its own reason for stepping down. What happens to a follower ends none.
+ */
+function failureOf({ after: leader, endedAt }, events) {
+  const own = events.filter(event => event.replica === leader.id);
+  const action = own.findLast(({ kind, time }) => kind === 'remark' && time <= endedAt);
+  return [action?.is_cause && action, own.find(event => event.is_cause && event.kind !== 'remark')];
 }
 
 const list = (...events) => [...new Set(events)].filter(Boolean);

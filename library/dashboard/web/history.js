@@ -29,10 +29,7 @@ export class History {
     const before = this.last;
     // Timestamps must be unique so that the user can step from frame to frame.
     if (before && frame.time <= before.time) frame.time = before.time + 0.001;
-    for (const replica of frame.replicas) {
-      this.names.set(replica.id, replica.name);
-      replica.since = conditionStart(replica, before, frame.time);
-    }
+    for (const replica of frame.replicas) this.names.set(replica.id, replica.name);
     this.frames.push(frame);
     for (const event of frame.events ?? []) this.events.push({ ...event, frame });
     const leader = leaderOf(frame);
@@ -65,12 +62,6 @@ export class History {
     this.frames = this.frames.filter(isRetained);
     this.samples = this.samples.filter(sample => sample.time > now - RETENTION);
   }
-}
-
-/** Returns the time at which a replica entered its current condition. */
-function conditionStart(replica, before, now) {
-  const old = before?.replicas.find(({ id }) => id === replica.id);
-  return old && old.condition === replica.condition ? old.since : now;
 }
 
 /**

@@ -2,7 +2,6 @@
 
 import { html } from './preact.js';
 import { clock, long } from './format.js';
-import { healthOf } from './health.js';
 import { StageLegend } from './logs.js';
 import { Plots } from './plots.js';
 import { Replicas } from './replicas.js';
@@ -82,11 +81,11 @@ function Past({ history, selected, lost, actions, words }) {
 
 /** The cluster at one point in time, with the events that led up to it. */
 function Cluster({ history, frame, past, selected, lost, act, buttons, choose, children }) {
-  const health = healthOf(frame);
+  const { health } = frame;
   const hidesTimer = matchMedia('(prefers-reduced-motion: reduce)').matches;
   return html`
     <div class="group ${lost ? 'lost' : ''} ${past ? 'old' : ''}">
-      <${Verdict} health=${health} lost=${lost} now=${Date.now()} />
+      <${Verdict} frame=${frame} lost=${lost} now=${Date.now()} />
       <div class="replicas-side">
         <${Ring} frame=${frame} hidesTimer=${hidesTimer} />
         <div class="why">

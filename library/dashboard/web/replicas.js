@@ -2,7 +2,6 @@
 
 import { html } from './preact.js';
 import { number, short } from './format.js';
-import { behindLeader } from './health.js';
 import { leaderOf, termOf } from './history.js';
 import { Axis, Log, visibleRange } from './logs.js';
 import { Button } from './shared.js';
@@ -42,17 +41,17 @@ function Row({ replica, leader, range, act }) {
       <td role="cell" class="state">${state.filter(Boolean).join(' · ')}</td>
       <td role="cell" class="term">${words.term} ${termOf(replica)}</td>
       <td role="cell" class="log">${replica.is_inferred ? html`<span class="meaning">${words.noReport}</span>` : html`<${Log} log=${replica.log} range=${range} />`}</td>
-      <td role="cell" class="behind">${isPaused ? words.conditions.paused : follower && lag(words, leader, follower)}</td>
+      <td role="cell" class="behind">${isPaused ? words.conditions.paused : follower && lag(words, follower)}</td>
       <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}
         ${isRunning && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>
       ${act && html`<td role="cell" class="actions"><${Actions} replica=${replica} leader=${leader} act=${act} /></td>`}
     </tr>`;
 }
 
-function lag(words, leader, follower) {
+function lag(words, follower) {
   if (follower.gets_snapshot) return words.snapshot;
-  const entries = behindLeader(leader, follower);
-  return entries ? words.behind(number(entries)) : words.level;
+  if (follower.behind === undefined) return null;
+  return follower.behind ? words.behind(number(follower.behind)) : words.level;
 }
 
 /**
@@ -61,13 +60,13 @@ function lag(words, leader, follower) {
  */
 function Actions({ replica, leader, act }) {
   const words = useWords();
-  const { condition, name } = replica;
+  const { condition, name, is_isolated: isIsolated } = replica;
   const isAlive = condition !== 'down';
   const buttons = [
     [isAlive ? 'kill' : 'start', false],
-    [condition === 'paused' ? 'resume' : 'pause', !['runs', 'paused'].includes(condition)],
-    [condition === 'cut-off' ? 'mend' : 'cut-off', !['runs', 'cut-off'].includes(condition)],
-    ['replace', !leader || ['runs', 'starts', 'joining'].includes(condition)],
+    [condition === 'paused' ? 'resume' : 'pause', isIsolated || !['runs', 'cut-off', 'paused'].includes(condition)],
+    [isIsolated ? 'mend' : 'cut-off', !isIsolated && !['runs', 'cut-off'].includes(condition)],
+    ['replace', !leader || !(isIsolated || ['down', 'paused'].includes(condition))],
   ];
   return buttons.map(([action, isDisabled], at) => html`
     <${Button} key=${at} isDisabled=${isDisabled} title=${words.actionTitles[action]} aria-label="${words.actions[action]} ${name}"

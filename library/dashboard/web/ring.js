@@ -2,7 +2,6 @@
 
 import { html, useRef } from './preact.js';
 import { number, short, shortNames } from './format.js';
-import { behindLeader } from './health.js';
 import { leaderOf, termOf } from './history.js';
 import { useWidth } from './shared.js';
 import { useWords } from './words.js';
@@ -100,10 +99,9 @@ function Link({ leader, to, layout }) {
   const from = layout.places.get(leader.id);
   const end = layout.places.get(to.id);
   const kind = follower ? (follower.gets_snapshot ? 'snapshot' : '') : 'broken';
-  const behind = follower ? behindLeader(leader, follower) : 0;
   const facts = follower && [
     follower.round_trip != null && short(follower.round_trip, words.units),
-    follower.gets_snapshot ? words.snapshot : behind > 0 && words.behindShort(number(behind)),
+    follower.gets_snapshot ? words.snapshot : follower.behind > 0 && words.behindShort(number(follower.behind)),
   ].filter(Boolean);
   const boxWidth = Math.max(0, ...(facts || []).map(widthOf)) + 8;
   // Place labels slightly closer to the follower, so that labels on adjacent links do not overlap.

@@ -15,19 +15,22 @@ export function TryIt({ url, send }) {
   const [responses, setResponses] = useState([]);
   const show = text => setResponses(old => [text, ...old].slice(0, RESPONSES_MAX));
   const [watched, watch] = useWatch(send, show, words);
-  const put = async () => show((await send({ action: 'put', key, value })).text);
+  const put = async event => {
+    event.preventDefault();
+    show((await send({ action: 'put', key, value })).text);
+  };
   const get = async () => {
     const response = await send({ action: 'get', key });
     show(response.failed ? response.text : words.got(key, response.value));
   };
   const curl = `curl ${quoted(`${url}/keys/${encodeURIComponent(key)}`)}`;
   const ways = [
-    ['put', words.put, put, `${curl} --data-raw ${quoted(value)}`],
+    ['put', words.put, null, `${curl} --data-raw ${quoted(value)}`],
     ['get', words.get, get, curl],
     ['watch', watched === null ? words.watch : words.stop, () => watch(watched === null ? key : null), `watch ${curl} -s`],
   ];
   return html`
-    <section class="tryit" aria-labelledby="tryit">
+    <form class="tryit" aria-labelledby="tryit" onSubmit=${put}>
       <h2 id="tryit">${words.tryIt}</h2>
       <p>${words.tryWhy}</p>
       <div class="fields">
@@ -36,10 +39,10 @@ export function TryIt({ url, send }) {
       </div>
       <ul class="ways">
         ${ways.map(([id, name, run, command]) => html`
-          <li key=${id}><button type="button" onClick=${run}>${name}</button><code>${command}</code><${Copy} text=${command} what=${words[id]} /></li>`)}
+          <li key=${id}><button type=${run ? 'button' : 'submit'} onClick=${run}>${name}</button><code>${command}</code><${Copy} text=${command} what=${words[id]} /></li>`)}
       </ul>
       <ol class="answers" role="log" aria-label=${words.answers}>${responses.map(text => html`<li>${text}</li>`)}</ol>
-    </section>`;
+    </form>`;
 }
 
 /** Watches one key at a time. Returns the key and its setter. */

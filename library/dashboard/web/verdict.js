@@ -2,7 +2,7 @@
 
 import { html } from './preact.js';
 import { clock, long, number } from './format.js';
-import { levels } from './health.js';
+import { levels, problemsOf } from './health.js';
 import { useTitle } from './shared.js';
 import { useWords } from './words.js';
 
@@ -15,8 +15,10 @@ const marks = {
 
 const Mark = ({ level }) => html`<svg class="mark" viewBox="0 0 24 24" aria-hidden="true"><path d=${marks[level]} /></svg>`;
 
-export function Verdict({ health, lost, now }) {
+export function Verdict({ frame, lost, now }) {
   const words = useWords();
+  const { health } = frame;
+  const problems = problemsOf(frame);
   const level = lost ? 'bad' : levels[health.verdict];
   const sentence = lost ? words.lost(clock(lost)) : words[health.verdict](health);
   useTitle(sentence);
@@ -26,27 +28,28 @@ export function Verdict({ health, lost, now }) {
       <div>
         <div role="status"><h1>${sentence}</h1></div>
         ${lost && html`<p>${words.lostFor(long(now - lost, words.units))}</p>`}
-        ${!lost && health.problems.length > 0 && html`
-          <ul>${health.problems.map(problem => html`<li key="${problem.replica.id} ${problem.kind}">${problemText(problem, words)}</li>`)}</ul>`}
+        ${!lost && health.unreported > 0 && html`<p>${words.unreportedWhy}</p>`}
+        ${!lost && problems.length > 0 && html`
+          <ul>${problems.map(problem => html`<li key="${problem.replica.id} ${problem.kind}">${problemText(problem, words)}</li>`)}</ul>`}
       </div>
     </div>`;
 }
 
 const problemText = ({ replica, kind, behind }, words) =>
-  words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(replica.since));
+  words.problem[kind](replica.name, kind === 'behind' ? number(behind) : replica.silent_since && clock(replica.silent_since));
 
 /**
  * Shows whether a majority remains after each number of failures, and highlights the current row.
  */
 export function Majority({ health }) {
   const words = useWords();
-  const { all, up, needed, unknown } = health;
-  if (!all || unknown) return null;
+  const { all, up, needed, unreported, verdict } = health;
+  if (!all || unreported) return null;
   const spare = all - needed;
   const rows = Array.from({ length: spare + 2 }, (_, down) => ({ down, left: all - down }));
   // The last row is also the current row if the number of failed replicas exceeds the number in
-  // that row.
-  const current = Math.min(all - up, spare + 1);
+  // that row. No row applies if anything other than their number decides whether writes succeed.
+  const current = ['healthy', 'faulty', 'degraded', 'noMajority'].includes(verdict) ? Math.min(all - up, spare + 1) : null;
   return html`
     <section class="majority ${all > 5 ? 'most' : all > 3 ? 'many' : ''}" aria-labelledby="majority">
       <h2 id="majority">${words.majorityTitle(all, spare)}</h2>

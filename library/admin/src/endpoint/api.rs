@@ -1,7 +1,6 @@
 //! The routes that report and change the members, the leader, the timeouts and the version.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -11,16 +10,13 @@ use littleraft::config::Timing;
 use littleraft::error::{ChangeErrorKind, MembersError, ReadError, TransferError, Unavailable};
 use littleraft::membership::{Member, MemberChange, ReplicaId};
 use littleraft::raw::RawStateMachine;
+use littleraft_dashboard::diagnosis::{READ_TIMEOUT, is_read_replica, read_barrier};
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
 use super::target::{Selected, Target};
 use crate::protocol::{CHANGE_TIMEOUT, Change, Report};
-use crate::ready::{is_read_replica, read_barrier};
 use crate::timing::{check_cluster_timing, check_group_timing};
-
-/// The timeout of the read in `/status`. It is well below the command-line tool's own timeout.
-const STATUS_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) type ApiResult<T> = Result<Json<T>, ApiError>;
 
@@ -92,7 +88,7 @@ pub(super) async fn check_health<M: RawStateMachine>(
 ) -> Result<Report, ApiError> {
     let mut report = target.report()?;
     if report.problem.is_none() {
-        let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&target.replica()?));
+        let barrier = timeout(READ_TIMEOUT, read_barrier(&target.replica()?));
         if matches!(barrier.await, Ok(Ok(()))) {
             // The replica may have received a newer membership while it was catching up.
             report = target.report()?;

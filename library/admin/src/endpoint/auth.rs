@@ -52,10 +52,14 @@ async fn check_token(State(guard): State<Guard>, request: Request, next: Next) -
     if given.map(hash).is_some_and(is_valid) {
         return next.run(request).await;
     }
+    let hint = if guard.accepts_password {
+        "enter the token as the password, with any user name"
+    } else {
+        "check --admin-token-file, or the header `Authorization: Bearer`"
+    };
     let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")];
     let challenge = guard.accepts_password.then_some(challenge);
-    let reason = "missing or invalid admin token; check --admin-token-file, \
-                  or the header `Authorization: Bearer`";
+    let reason = format!("missing or invalid admin token; {hint}");
     (StatusCode::UNAUTHORIZED, challenge, reason).into_response()
 }
 

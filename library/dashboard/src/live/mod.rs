@@ -6,8 +6,10 @@ mod events;
 mod feed;
 mod http;
 mod merge;
+mod probe;
 mod recorder;
 mod report;
+mod sampler;
 mod throughput;
 
 pub use clock::now;

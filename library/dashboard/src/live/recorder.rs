@@ -1,7 +1,7 @@
 //! Records the status and the events of one replica.
 //!
 //! The replica's threads only queue events. A separate thread samples the status after each event,
-//! and ten times per second while a dashboard is open.
+//! and ten times per second. While a dashboard is open, it also reads once per second.
 
 use std::convert::Infallible;
 use std::mem::take;
@@ -15,17 +15,18 @@ use futures_util::{Stream, StreamExt, stream};
 use littleraft::Builder;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
+use littleraft::request::WeakReplica;
 use littleraft::status::{Event, State, Status};
 use parking_lot::Mutex;
 
 use super::clock::now;
 use super::events::page_event;
 use super::feed::Feed;
-use super::report::{Report, now_micros};
-use super::throughput::Throughput;
+use super::report::Report;
+use super::sampler::Sampler;
 use crate::frame::PageEvent;
 
-/// The number of reports with events that are retained for new subscribers.
+/// The number of reports with events or a change of health that are retained for new subscribers.
 const HISTORY_MAX: usize = 1000;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The limits of the queues between two samples.
@@ -74,9 +75,8 @@ impl Recorder {
         let (waker, wakeups) = sync_channel(1);
         let shared = Arc::clone(&self.0);
         let replica = builder.weak_replica();
-        let status = move || Some(replica.upgrade()?.status());
         thread::spawn(move || {
-            shared.sample_until_stopped(status, &wakeups);
+            shared.sample_until_stopped(&replica, &wakeups);
             shared.reports.close();
         });
         let shared = Arc::clone(&self.0);
@@ -121,21 +121,29 @@ impl Shared {
     }
 
     /// `wakeups` disconnects when the builder or the replica drops its observer.
-    fn sample_until_stopped(&self, status: impl Fn() -> Option<Status>, wakeups: &Receiver<()>) {
-        let run = now_micros();
-        let mut throughput = Throughput::default();
+    fn sample_until_stopped<M: RawStateMachine>(
+        &self,
+        replica: &WeakReplica<M>,
+        wakeups: &Receiver<()>,
+    ) {
+        let mut sampler = Sampler::new();
         let mut latest = None;
+        let mut retained = Report::default();
         while wakeups.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
             let Queued { events, syncs, has_stopped } = take(&mut *self.queued.lock());
-            latest = status().or_else(|| latest.take().map(without_role));
+            let replica = replica.upgrade();
+            sampler.probe(if self.reports.has_subscribers() { replica.as_ref() } else { None });
+            let status = replica.map(|replica| replica.status());
+            latest = status.or_else(|| latest.take().map(without_role));
             let Some(status) = &latest else { continue };
-            let figures = throughput.update(status.committed, syncs);
-            let has_events = !events.is_empty();
-            if has_events || self.reports.has_subscribers() {
-                let mut report = Report::new(run, status, with_replica(events, status.id));
-                report.replica.figures = figures;
-                self.reports.publish(report, has_events);
+            let events = with_replica(events, status.id);
+            let report = Report { events, ..sampler.report(status, syncs) };
+            // Past frames consist of retained reports, which need each change of health.
+            let is_retained = !report.events.is_empty() || !report.has_health_of(&retained);
+            if is_retained {
+                retained = report.clone();
             }
+            self.reports.publish(report, is_retained);
             if has_stopped {
                 return;
             }

@@ -9,6 +9,7 @@ use littleraft::status::{Follower, State, Status};
 use serde::{Deserialize, Serialize};
 
 use super::clock::{millis, now};
+use crate::diagnosis::Problem;
 use crate::frame::{self, Condition, Fault, Log, MemberRole, PageEvent, Replica, Timer};
 
 /// The state of one replica at one point in time.
@@ -25,17 +26,20 @@ pub struct Report {
     /// The membership, by ID.
     pub members: BTreeMap<String, MemberRole>,
     pub members_version: u64,
+    /// The last time at which each member has responded to this replica. Release 0.3.0 omits it.
+    #[serde(default)]
+    pub contacts: BTreeMap<String, f64>,
     /// The events since the previous report.
     pub events: Vec<PageEvent>,
 }
 
 impl Report {
-    pub fn new(run: u64, status: &Status, events: Vec<PageEvent>) -> Self {
+    pub fn new(run: u64, status: &Status, has_read_failed: bool) -> Self {
         Self {
             run,
             micros: now_micros(),
             cluster: status.cluster_id,
-            replica: replica(status),
+            replica: replica(status, has_read_failed),
             members: status
                 .membership
                 .members
@@ -43,8 +47,16 @@ impl Report {
                 .map(|member| (member.id.to_string(), role(member)))
                 .collect(),
             members_version: status.membership.version,
-            events,
+            ..Self::default()
         }
+    }
+
+    /// Returns whether two reports of a replica contribute the same to the health of the cluster.
+    pub fn has_health_of(&self, other: &Self) -> bool {
+        let [own, other] = [&self.replica, &other.replica];
+        let ids = own.followers.iter().map(|follower| &follower.id);
+        (own.condition, &own.faults) == (other.condition, &other.faults)
+            && ids.eq(other.followers.iter().map(|follower| &follower.id))
     }
 }
 
@@ -52,7 +64,11 @@ pub fn now_micros() -> u64 {
     (now() * 1e3).round() as u64
 }
 
-fn replica(status: &Status) -> Replica {
+fn replica(status: &Status, has_read_failed: bool) -> Replica {
+    let (condition, fault) = match Problem::of(status) {
+        Some(problem) => without_text(problem),
+        None => (Condition::Runs, has_read_failed.then_some(Fault::CannotRead)),
+    };
     Replica {
         id: status.id.to_string(),
         state: match status.state {
@@ -61,12 +77,8 @@ fn replica(status: &Status) -> Replica {
             State::Candidate => frame::State::Candidate,
             State::Leader => frame::State::Leader,
         },
-        // The reason is omitted, because it may quote the application's errors and paths.
-        condition: match status.joining {
-            Some(_) => Condition::Joining,
-            None => Condition::Runs,
-        },
-        faults: faults(status),
+        condition,
+        faults: with_mismatch(fault, status),
         term: status.term,
         leader: status.leader.map(|leader| leader.to_string()),
         log: Log {
@@ -79,21 +91,37 @@ fn replica(status: &Status) -> Replica {
             elapsed: millis(status.since_last_contact.unwrap_or(Duration::MAX)),
             timeout: millis(status.election_timeout),
         }),
-        followers: status.followers.iter().map(follower).collect(),
+        followers: status.followers.iter().map(|each| follower(each, status)).collect(),
         ..Replica::default()
     }
 }
 
-fn faults(status: &Status) -> Vec<Fault> {
-    if status.apply_error.as_ref().is_some_and(|error| error.kind == ErrorKind::InvalidData) {
-        return vec![Fault::Diverged];
-    }
-    let mismatch = status
-        .digest_mismatch
-        .map(|mismatch| if mismatch.is_outvoted { Fault::Outvoted } else { Fault::Mismatch });
-    let apply = status.apply_error.as_ref().map(|_| Fault::ApplyPaused);
-    let snapshot = status.snapshot_error.as_ref().map(|_| Fault::SnapshotFailing);
-    [mismatch, apply, snapshot].into_iter().flatten().collect()
+/// Omits the text of a problem, which may quote the application's errors and paths.
+fn without_text(problem: Problem<'_>) -> (Condition, Option<Fault>) {
+    let fault = match problem {
+        Problem::Stopped(_) => return (Condition::Down, None),
+        Problem::RepairWaiting(_) | Problem::Joining(_) => return (Condition::Joining, None),
+        Problem::Starting => return (Condition::Starts, None),
+        Problem::Paused(error) if error.kind == ErrorKind::InvalidData => Fault::Diverged,
+        Problem::Paused(_) => Fault::ApplyPaused,
+        Problem::Repairing(_) => Fault::Repairing,
+        Problem::SnapshotFailing(_) => Fault::SnapshotFailing,
+        Problem::Moved(_) => Fault::Moved,
+        Problem::AwaitsRole => Fault::AwaitsRole,
+        Problem::NoLeader => Fault::NoLeader,
+    };
+    (Condition::Runs, Some(fault))
+}
+
+/// Adds a digest mismatch to the `fault`, unless that implies it.
+fn with_mismatch(fault: Option<Fault>, status: &Status) -> Vec<Fault> {
+    let mismatch = match status.digest_mismatch {
+        _ if fault == Some(Fault::Diverged) => None,
+        Some(mismatch) if mismatch.is_outvoted => Some(Fault::Outvoted),
+        Some(_) => Some(Fault::Mismatch),
+        None => None,
+    };
+    mismatch.into_iter().chain(fault).collect()
 }
 
 fn role(member: &Member) -> MemberRole {
@@ -104,10 +132,12 @@ fn role(member: &Member) -> MemberRole {
     }
 }
 
-fn follower(follower: &Follower) -> frame::Follower {
+fn follower(follower: &Follower, leader: &Status) -> frame::Follower {
     frame::Follower {
         id: follower.id.to_string(),
         flushed: follower.durable,
+        // A new leader starts from zero, whatever the follower has.
+        behind: (follower.durable > 0).then(|| leader.last_index.saturating_sub(follower.durable)),
         round_trip: follower.round_trip.map(millis),
         gets_snapshot: follower.needs_snapshot,
     }

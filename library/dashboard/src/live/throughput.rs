@@ -8,31 +8,41 @@ use crate::frame::ReplicaMetrics;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The samples of the current second, and the statistics of the previous one.
-#[derive(Default)]
 pub struct Throughput {
-    /// The start of the current second, and the commit index at that time.
-    start: Option<(Instant, u64)>,
+    /// The start of the current second.
+    started_at: Instant,
+    /// The index of the last entry that does not count for the current second.
+    counted: u64,
     syncs: Vec<Duration>,
     previous: Option<ReplicaMetrics>,
 }
 
 impl Throughput {
+    /// Starts to count the committed entries after `index`.
+    pub fn new(now: Instant, index: u64) -> Self {
+        Self { started_at: now, counted: index, syncs: Vec::new(), previous: None }
+    }
+
     /// Adds the latencies of recent syncs, and returns the statistics of the last full second.
-    pub fn update(&mut self, committed: u64, syncs: Vec<Duration>) -> Option<ReplicaMetrics> {
-        let now = Instant::now();
-        let (started_at, committed_before) = *self.start.get_or_insert((now, committed));
+    pub fn update(
+        &mut self,
+        now: Instant,
+        committed: u64,
+        syncs: Vec<Duration>,
+    ) -> Option<ReplicaMetrics> {
         self.syncs.extend(syncs);
-        let elapsed = now - started_at;
+        let elapsed = now - self.started_at;
         if elapsed >= SECOND {
             let per_second = |count: f64| count / elapsed.as_secs_f64();
             self.previous = Some(ReplicaMetrics {
-                writes: per_second(committed.saturating_sub(committed_before) as f64),
+                writes: per_second(committed.saturating_sub(self.counted) as f64),
                 flushes: per_second(self.syncs.len() as f64),
                 median: quantile(&mut self.syncs, 0.5),
                 p99: quantile(&mut self.syncs, 0.99),
             });
             self.syncs.clear();
-            self.start = Some((now, committed));
+            self.started_at = now;
+            self.counted = self.counted.max(committed);
         }
         self.previous.clone()
     }
@@ -50,6 +60,16 @@ fn quantile(samples: &mut [Duration], fraction: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn entries_of_earlier_terms_are_not_counted() {
+        let start = Instant::now();
+        let mut throughput = Throughput::new(start, 1000);
+        let writes = [(1, 10), (2, 1005), (3, 1012)].map(|(second, committed)| {
+            throughput.update(start + second * SECOND, committed, Vec::new()).unwrap().writes
+        });
+        assert_eq!(writes, [0.0, 5.0, 7.0]);
+    }
 
     #[test]
     fn quantiles_of_unsorted_samples() {

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use littleraft::raw::RawStateMachine;
+use littleraft_dashboard::diagnosis::{has_role, read_barrier};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::host::{GroupState, Host, Listing};
-use crate::ready::{check_role, read_barrier};
 use crate::shutdown::is_shutting_down;
 
 /// The interval between two listings, and the timeout of a read.
@@ -138,7 +138,7 @@ async fn has_caught_up<M: RawStateMachine>(host: &Host<M>, group: u64) -> bool {
     // The role is checked after the read, because a lagging replica has an old membership.
     replica.status().leader.is_some()
         && matches!(timeout(INTERVAL, read_barrier(&replica)).await, Ok(Ok(())))
-        && check_role(&replica.status()).is_ok()
+        && has_role(&replica.status())
 }
 
 /// Returns a text such as `2 of 3 groups are not open (4, 7)`.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::health::leader;
 use super::sources::{Source, Update};
 use crate::frame::{Condition, Follower, Frame, MemberRole, PageEvent, Replica, State};
 use crate::live::report::Report;
@@ -25,13 +26,17 @@ pub struct ClusterState {
 struct Latest {
     report: Arc<Report>,
     source: Source,
-    /// `None` once the connection has ended.
-    received_at: Option<Instant>,
+    received_at: Instant,
+    is_connected: bool,
 }
 
 impl Latest {
+    fn is_recent(&self) -> bool {
+        self.received_at.elapsed() < REPORT_TIMEOUT
+    }
+
     fn is_current(&self) -> bool {
-        self.received_at.is_some_and(|at| at.elapsed() < REPORT_TIMEOUT)
+        self.is_connected && self.is_recent()
     }
 }
 
@@ -40,7 +45,7 @@ impl ClusterState {
         let Some(batch) = batch else {
             self.has_own_replica_stopped |= source == Source::Own;
             for latest in self.latest.values_mut().filter(|latest| latest.source == source) {
-                latest.received_at = None;
+                latest.is_connected = false;
             }
             return;
         };
@@ -78,16 +83,22 @@ impl ClusterState {
         // A source describes one replica at a time, which bounds the size of a frame.
         self.latest.retain(|_, latest| latest.source != *source);
         self.events.extend(report.events.iter().cloned());
-        let latest = Latest { source: source.clone(), received_at: Some(Instant::now()), report };
+        let latest = Latest {
+            source: source.clone(),
+            received_at: Instant::now(),
+            is_connected: true,
+            report,
+        };
         self.latest.insert(latest.report.replica.id.clone(), latest);
     }
 
     /// Returns a frame with all members, and with the other replicas that still report.
     pub fn frame(&mut self, time: f64, has_peers: bool) -> Frame {
-        let newest = self
-            .latest
-            .values()
-            .max_by_key(|latest| (latest.is_current(), latest.report.members_version));
+        let newest = self.latest.values().max_by_key(|latest| {
+            // A replica without a cluster knows at most the members that it expects.
+            let has_cluster = latest.report.cluster.is_some();
+            (has_cluster, latest.is_current(), latest.report.members_version)
+        });
         let no_members = BTreeMap::new();
         let members = newest.map_or(&no_members, |newest| &newest.report.members);
         let reporting = self.reporting().map(|replica| &replica.id);
@@ -98,36 +109,53 @@ impl ClusterState {
             part: members.get(id).copied().unwrap_or(MemberRole::None),
             ..self.replica(id, has_peers)
         });
-        Frame { time, replicas: replicas.collect(), events: std::mem::take(&mut self.events) }
+        let mut replicas: Vec<Replica> = replicas.collect();
+        mark_cut_off(&mut replicas);
+        Frame { time, replicas, events: std::mem::take(&mut self.events), ..Frame::default() }
+    }
+
+    fn current_reports(&self) -> impl Iterator<Item = &Report> {
+        self.latest.values().filter(|latest| latest.is_current()).map(|latest| &*latest.report)
     }
 
     fn reporting(&self) -> impl Iterator<Item = &Replica> {
-        let current = self.latest.values().filter(|latest| latest.is_current());
-        current.map(|latest| &latest.report.replica)
+        self.current_reports().map(|report| &report.replica)
     }
 
     /// Returns the best available description of a replica.
     fn replica(&self, id: &str, has_peers: bool) -> Replica {
-        if let Some(latest) = self.latest.get(id) {
-            let mut replica = latest.report.replica.clone();
-            if !latest.is_current() {
-                replica.condition = Condition::Silent;
-            }
-            return replica;
+        match self.latest.get(id) {
+            Some(latest) if latest.is_current() => latest.report.replica.clone(),
+            // The other replicas may not have noticed yet that it has failed.
+            Some(latest) if latest.is_recent() => self.last_known(id, Condition::Silent),
+            // Only its dashboard may be unreachable.
+            _ => (self.infer_follower(id).or_else(|| self.infer_leader(id)))
+                .unwrap_or_else(|| self.last_known(id, self.condition_of_absent(has_peers))),
         }
-        if let Some(inferred) = self.infer_follower(id).or_else(|| self.infer_leader(id)) {
-            return inferred;
-        }
+    }
+
+    /// Describes a replica that does not report, with its last report if it has sent one.
+    fn last_known(&self, id: &str, condition: Condition) -> Replica {
+        let report = self.latest.get(id).map(|latest| &latest.report);
+        let reported_at = report.map(|report| report.micros as f64 / 1e3);
+        let contacts = self.current_reports().filter_map(|other| other.contacts.get(id).copied());
+        let silent_since = contacts.chain(reported_at).max_by(f64::total_cmp);
+        let unreported = Replica { is_inferred: true, ..Replica::default() };
+        let replica = report.map_or(unreported, |report| report.replica.clone());
+        Replica { condition, silent_since, ..replica }
+    }
+
+    /// Returns the condition of a member that neither reports nor responds to a replica that does.
+    fn condition_of_absent(&self, has_peers: bool) -> Condition {
         // Only a leader is in contact with all members. If there is a leader that does not report,
         // a missing report says nothing about the replica.
         let leader_reports = self.reporting().any(|other| other.state == State::Leader);
         let has_leader = self.reporting().any(|other| current_leader(other).is_some());
-        let condition = if leader_reports || (has_peers && !has_leader) {
+        if leader_reports || (has_peers && !has_leader) {
             Condition::Silent
         } else {
             Condition::Unknown
-        };
-        Replica { condition, is_inferred: true, ..Replica::default() }
+        }
     }
 
     /// Describes a replica that responds to a leader.
@@ -160,6 +188,21 @@ impl ClusterState {
             is_inferred: true,
             ..Replica::default()
         })
+    }
+}
+
+/// Marks the members that report, but do not respond to a leader that reports too.
+fn mark_cut_off(replicas: &mut [Replica]) {
+    let Some(leader) = leader(replicas).filter(|leader| !leader.is_inferred) else {
+        return;
+    };
+    let followers = leader.followers.iter().map(|follower| &follower.id);
+    let connected: Vec<String> = followers.chain([&leader.id]).cloned().collect();
+    for replica in replicas {
+        let is_member = replica.part != MemberRole::None;
+        if is_member && replica.condition == Condition::Runs && !connected.contains(&replica.id) {
+            replica.condition = Condition::CutOff;
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! only while one of them is open.
 
 mod cluster;
+mod health;
 mod peers;
 mod sources;
 
@@ -149,6 +150,7 @@ impl MergeTask {
         let has_peers = self.sources.all().any(|source| *source != Source::Own);
         let mut frame = self.cluster.frame(time, has_peers);
         self.peers.adjust(&mut frame);
+        frame.health = health::health(&frame.replicas);
         // Sorting by length first puts 10 after 9.
         frame.replicas.sort_by_key(|replica| (replica.name.len(), replica.name.clone()));
         frame.events.sort_by(|a, b| a.time.total_cmp(&b.time));
