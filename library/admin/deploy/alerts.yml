@@ -14,13 +14,24 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has several leaders; its replicas belong to different clusters"
-      # The second condition selects the jobs of Little Raft services, whatever their names.
+      # `little_raft_term` selects the jobs of Little Raft services, whatever their names. The other
+      # two conditions detect members that have no target, such as pods that are pending.
       - alert: LittleRaftMemberDown
-        expr: up == 0 and on (job) last_over_time(little_raft_term[1d])
+        expr: >-
+          (up == 0 and on (job) last_over_time(little_raft_term[1d]))
+          or max by (job) (little_raft_members) > count by (job) (up)
+          or (count by (job) (last_over_time(little_raft_members[1d])) unless on (job) up)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is down; another failure may cause a loss of quorum"
+          summary: >-
+            {{ or $labels.instance (print "A member of " $labels.job) }} is down; another failure may cause a loss of quorum
+      - alert: LittleRaftMemberLagging
+        expr: little_raft_committed_index < on (job) group_left max by (job) (little_raft_committed_index offset 5m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lags by more than five minutes; check its log and that of the leader"
       - alert: LittleRaftNotVoter
         expr: little_raft_is_voter == 0 unless little_raft_is_read_replica == 1
         for: 15m

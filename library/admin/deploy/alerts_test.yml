@@ -53,3 +53,36 @@ tests:
           - {labels: '{alertname="LittleRaftRepair", job="b", instance="bad"}', value: 1}
           - {labels: '{alertname="LittleRaftCertificateExpiring", job="b", instance="bad"}', value: 1}
           - {labels: '{alertname="LittleRaftCertificateExpiring", job="b", instance="unreadable"}', value: 1}
+
+  # Service discovery drops a pod that is pending, because it has no address.
+  - name: a member without a target is down, and a removed one is not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pending", instance="one"}', values: 1x30}
+      - {series: 'little_raft_members{job="pending", instance="one"}', values: 2x30}
+      - {series: 'up{job="all-pending", instance="one"}', values: 1x9 stale}
+      - {series: 'little_raft_members{job="all-pending", instance="one"}', values: 1x9 stale}
+      - {series: 'up{job="shrunk", instance="one"}', values: 1x30}
+      - {series: 'little_raft_members{job="shrunk", instance="one"}', values: 2x9 1x20}
+      - {series: 'up{job="shrunk", instance="two"}', values: 1x9 stale}
+      - {series: 'little_raft_members{job="shrunk", instance="two"}', values: 2x9 stale}
+    alert_rule_test:
+      - alertname: LittleRaftMemberDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: pending}
+            exp_annotations: {summary: A member of pending is down; another failure may cause a loss of quorum}
+          - exp_labels: {severity: warning, job: all-pending}
+            exp_annotations: {summary: A member of all-pending is down; another failure may cause a loss of quorum}
+
+  - name: a follower that cannot catch up is named, and one that is slightly behind is not
+    interval: 1m
+    input_series:
+      - {series: 'little_raft_committed_index{job="a", instance="leader"}', values: 1000+1000x30}
+      - {series: 'little_raft_committed_index{job="a", instance="close"}', values: 0+1000x30}
+      - {series: 'little_raft_committed_index{job="a", instance="lagging"}', values: 0+10x30}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LittleRaftMemberLagging", severity="warning", instance="lagging"}', value: 1}

@@ -23,6 +23,7 @@ const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
     ("is_read_replica", "Whether this is a learner that awaits no promotion.", |status| {
         is_read_replica(status, status.id).into()
     }),
+    ("members", "Number of members.", |status| status.membership.members.len() as f64),
     ("term", "Current term.", |status| status.term as f64),
     ("committed_index", "Last committed index.", |status| status.committed as f64),
     ("applied_index", "Last applied index.", |status| status.applied as f64),

@@ -31,6 +31,9 @@ groups:
       - record: instance_to:etcd_peer_failures:rate5m
         expr: rate(etcd_network_peer_sent_failures_total[5m])
 
+      # A member may have no target, such as a pod that is pending. Release 0.3.0 lacks the metric.
+      - record: job:members:count
+        expr: max by (job) (little_raft_members{job="little-raft"}) or count by (job) (up{job="little-raft"})
       - record: job:etcd_leader_changes:increase15m
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m]))
       - record: instance:etcd_proposals_pending:min5m
@@ -49,17 +52,20 @@ groups:
   - name: little-raft-alerts
     rules:
       - alert: LittleRaftNoQuorum
-        expr: sum by (job) (up{job="little-raft"}) < floor(count by (job) (up{job="little-raft"}) / 2) + 1
+        expr: sum by (job) (up{job="little-raft"}) < floor(job:members:count / 2) + 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Quorum is lost (members up: {{ $value }}); the cluster cannot accept writes"
       - alert: LittleRaftMemberDown
-        expr: up{job="little-raft"} == 0
+        expr: >-
+          up{job="little-raft"} == 0
+          or job:members:count > count by (job) (up{job="little-raft"})
+          or absent(up{job="little-raft"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is down; another failure may cause a loss of quorum"
+          summary: '{{ or $labels.instance "A member" }} is down; another failure may cause a loss of quorum'
       - alert: LittleRaftNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m
@@ -73,7 +79,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} leader changes in 15 minutes; check disk latency, the network and CPU load"
       - alert: LittleRaftPeerUnreachable
-        expr: instance_to:etcd_peer_failures:rate5m > 0 unless on (job) (up{job="little-raft"} == 0)
+        expr: instance_to:etcd_peer_failures:rate5m > 0 unless on (job) (sum by (job) (up{job="little-raft"}) < job:members:count)
         for: 10m
         labels: {severity: warning}
         annotations:

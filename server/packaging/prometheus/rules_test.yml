@@ -42,6 +42,32 @@ tests:
             exp_annotations:
               summary: "Quorum is lost (members up: 1); the cluster cannot accept writes"
 
+  # Service discovery drops a pod that is pending, because it has no address.
+  - name: two of three have no target
+    interval: 1m
+    input_series:
+      - series: up{job="little-raft", instance="a"}
+        values: 1x30
+      - series: little_raft_members{job="little-raft", instance="a"}
+        values: 3x30
+      - series: etcd_network_peer_sent_failures_total{job="little-raft", instance="a", To="3"}
+        values: 0+60x30
+    alert_rule_test:
+      - alertname: LittleRaftMemberDown
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: little-raft}
+            exp_annotations:
+              summary: "A member is down; another failure may cause a loss of quorum"
+      - alertname: LittleRaftNoQuorum
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: little-raft}
+            exp_annotations:
+              summary: "Quorum is lost (members up: 1); the cluster cannot accept writes"
+      - alertname: LittleRaftPeerUnreachable
+        eval_time: 25m
+
   - name: all members are up, but a link is down, a disk is slow and the quota is nearly used up
     interval: 1m
     input_series:

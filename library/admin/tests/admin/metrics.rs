@@ -68,6 +68,13 @@ fn proposals_are_counted_by_outcome() {
 }
 
 #[test]
+fn member_that_has_never_started_is_counted() {
+    let hosts = Hosts::new();
+    let first = Node::<Counter>::start(hosts.initial(1, 3));
+    await_value(&first, "members", |members| members == 3.0);
+}
+
+#[test]
 fn log_size_and_snapshots_follow_a_compaction() {
     let mut hosts = Hosts::new();
     hosts.config.retained_entries = Some(0);

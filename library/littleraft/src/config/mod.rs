@@ -109,8 +109,7 @@ pub struct Config {
     ///
     /// The limit grows by the snapshot data that the follower has received, but never exceeds the
     /// free disk space. The log is released when the follower has caught up, or has been silent for
-    /// a minute. If the limit ends a transfer, the leader logs a warning, and reports it in
-    /// [`snapshot_error`](crate::status::Status::snapshot_error).
+    /// a minute. If the limit ends a transfer, the leader logs a warning.
     pub catch_up_bytes: u64,
 
     /// The total size of a leader's uncommitted commands, and of each replica's pending proposals,

@@ -104,9 +104,7 @@ pub struct Status {
     /// succeeds.
     #[serde(serialize_with = "as_text")]
     pub apply_error: Option<ApplyError>,
-    /// A problem with snapshots. This is either the reason why the last one failed, in which case
-    /// the log grows until one succeeds, or, on a leader, a follower that has exceeded
-    /// [`catch_up_bytes`](crate::config::Config::catch_up_bytes), until it has caught up.
+    /// The reason why this replica's last snapshot has failed. The log grows until one succeeds.
     #[serde(serialize_with = "as_text")]
     pub snapshot_error: Option<Arc<str>>,
     /// The reason why the replica has stopped permanently. It remains `None` during a repair.

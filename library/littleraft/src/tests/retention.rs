@@ -127,26 +127,16 @@ fn log_is_retained_for_a_minute_if_a_catch_up_falls_silent() {
 }
 
 #[test]
-fn transfer_that_exceeds_the_limit_is_reported() {
+fn transfer_that_exceeds_the_limit_is_logged_and_is_no_snapshot_error() {
     let held = TaskKind::ReadSnapshot;
-    let (mut cluster, leader, follower) =
+    let (mut cluster, leader, _) =
         start_transfer(held, |settings| settings.config.catch_up_bytes = 1);
-    assert_eq!(cluster.nodes[leader].status().snapshot_error, None);
     for _ in 0..3 {
         write_two_snapshots(&mut cluster, leader);
     }
-    let error = cluster.nodes[leader].status().snapshot_error.unwrap();
-    assert!(error.contains("`Config::catch_up_bytes`"), "{error}");
-    assert_eq!(cluster.nodes[leader].count_warnings(&error), 1);
+    assert_eq!(cluster.nodes[leader].count_warnings("`Config::catch_up_bytes`"), 1);
+    assert_eq!(cluster.nodes[leader].status().snapshot_error, None);
     assert_eq!(transfers(&cluster, leader), 1, "the first export should end before the next one");
-    // Under steady writes, a distant follower never has all committed entries.
-    cluster.delay =
-        Box::new(move |message| 10 * TICK * u32::from(message.to.replica == id(follower)));
-    cluster.nodes[leader].tasks.release(held);
-    cluster.until(|cluster| {
-        cluster.propose(leader, "x").unwrap();
-        cluster.nodes[leader].status().snapshot_error.is_none()
-    });
 }
 
 #[test]

@@ -53,7 +53,6 @@ struct Inner {
     /// The round-trip time to each follower, if this replica is the leader.
     round_trips: BTreeMap<ReplicaId, Duration>,
     connections: Connections,
-    catch_up_error: Option<Arc<str>>,
 }
 
 impl SharedStatus {
@@ -85,14 +84,6 @@ impl SharedStatus {
     /// Publishes why the last snapshot has failed, if it has.
     pub(crate) fn set_snapshot_error(&self, error: Option<Arc<str>>) {
         self.set(|status| &mut status.snapshot_error, error);
-    }
-
-    /// Publishes and logs why a follower cannot catch up. A failed snapshot takes precedence.
-    pub(crate) fn set_catch_up_error(&self, error: Option<String>) {
-        self.change(|inner| replace(&mut inner.catch_up_error, error.as_deref().map(Arc::from)));
-        if let Some(error) = error {
-            self.observer.warn(error);
-        }
     }
 
     /// Publishes the last applied entry, and returns whether a caller waits for a status.
@@ -180,7 +171,6 @@ impl Inner {
             conditions: Vec::new(),
             round_trips: BTreeMap::new(),
             connections: Connections::default(),
-            catch_up_error: None,
         }
     }
 
@@ -210,7 +200,6 @@ impl Inner {
             time: to_system_time(self.time.cluster + (self.host.monotonic() - self.time.monotonic)),
             since_last_contact: self.since(self.contact),
             disconnected: self.connections.errors(&self.status.stored_membership.members),
-            snapshot_error: self.status.snapshot_error.clone().or(self.catch_up_error.clone()),
             ..self.status.clone()
         };
         match &self.phase {

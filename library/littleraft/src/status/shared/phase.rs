@@ -164,7 +164,6 @@ impl Inner {
         self.status.leader = None;
         self.status.state = State::Follower;
         self.status.followers.clear();
-        self.catch_up_error = None;
         self.status.others_form_majority = false;
     }
 }
