@@ -13,7 +13,7 @@ use crate::world::{Verbosity, World};
 
 impl World {
     pub(crate) fn start_cluster(&mut self, words: &Words<'_>) {
-        let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
+        let ids: Vec<u64> = words.rest(1).into_iter().map(number).collect();
         self.syncs_automatically = words.option("sync") == Some("auto");
         let first = first_snapshot(&ids, words);
         let leader = words.number("leader");
@@ -67,7 +67,7 @@ impl World {
     pub(crate) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
         let any = self.hosts.values().next().expect("cluster should exist before `join`");
-        let member = match words.words.get(3) {
+        let member = match words.get(3) {
             Some(directory_id) => MemberId::new(id, number(directory_id)),
             None => first_directory(id),
         };

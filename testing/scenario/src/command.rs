@@ -98,25 +98,29 @@ impl World {
     ///
     /// If the command is invalid, or if an assertion of the core fails.
     pub fn run_command(&mut self, line: &str) {
-        self.execute(line);
+        if let Some(command) = line.strip_prefix("quietly ") {
+            return self.with_verbosity(Verbosity::Nothing, |world| world.run_command(command));
+        }
+        let words = Words::parse(line);
+        self.execute(&words);
+        words.finish();
         self.sync_if_automatic();
     }
 
-    fn execute(&mut self, line: &str) {
-        let words = Words::parse(line);
+    fn execute(&mut self, words: &Words<'_>) {
         let id = |offset| words.id(offset);
         match words.word(0) {
-            "cluster" => self.start_cluster(&words),
-            "state" => self.set_state(&words),
-            "elect" => self.elect_by(&words),
-            "propose" => self.propose(&words, line),
+            "cluster" => self.start_cluster(words),
+            "state" => self.set_state(words),
+            "elect" => self.elect_by(words),
+            "propose" => self.propose(words),
             "read" => {
                 let ticket = self.ticket(words.word(2));
                 self.begin_read(ticket);
                 self.step(id(1), Input::Read(ticket));
             }
             "query" => {
-                let text = line.split('"').nth(1).expect("query should be in quotes");
+                let text = words.text();
                 let ticket = self.ticket(&format!("{text:?}"));
                 let query = Bytes::copy_from_slice(text.as_bytes());
                 self.step(id(1), Input::Query(ticket, query));
@@ -128,25 +132,25 @@ impl World {
                 self.step(id(1), Input::QueryResponse(query, Some(response)));
             }
             "transfer" => {
-                let to = words.words.get(3).map(|id| ReplicaId(number(id)));
+                let to = words.has(2, "to").then(|| ReplicaId(id(3)));
                 self.step(id(1), Input::TransferLeadership(to));
             }
             "change" => {
-                if words.option("retry") != Some("no") && self.needs_probe(&words) {
-                    self.probe(&words);
+                if words.option("retry") != Some("no") && self.needs_probe(words) {
+                    self.probe(words);
                 }
-                self.change(&words);
+                self.change(words);
             }
-            "probe" => self.probe(&words),
-            "join" => self.join(&words),
+            "probe" => self.probe(words),
+            "join" => self.join(words),
             "claim" => self.claim(id(1), id(2)),
             "lost" => {
                 self.committed.retain(|index, _| *index < id(1));
                 self.retains_lost_entries = Some(id(3));
             }
             "compact" => self.step(id(1), Input::Compact(id(2))),
-            "crashed" => self.step(id(1), Input::Crashed(self.member_id(id(2)))),
-            "unreachable" => self.step(id(1), Input::Unreachable(self.member_id(id(2)))),
+            "crashed" => self.report_peer(id(1), id(2), Input::Crashed),
+            "unreachable" => self.report_peer(id(1), id(2), Input::Unreachable),
             "disk_space" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
             "paused" => self.step(id(1), Input::ApplyPaused(words.word(2) == "yes")),
             "degraded" => self.step(id(1), Input::Slow(words.word(2) == "yes")),
@@ -171,14 +175,19 @@ impl World {
                 let index = index.expect("an apply report should be pending");
                 self.step(id(1), Input::Applied(index));
             }
-            "deliver" if line == "deliver all" => drop(self.deliver_pending()),
-            "deliver" if line == "deliver all until idle" => self.until_idle(Self::deliver_pending),
-            "deliver" => {
-                for message in self.take(&words) {
-                    self.deliver(words.link().1, with_overrides(message, &words));
+            "deliver" if words.has(1, "all") => {
+                if words.has(2, "until") && words.has(3, "idle") {
+                    self.until_idle(Self::deliver_pending);
+                } else {
+                    self.deliver_pending();
                 }
             }
-            "drop" => drop(self.take(&words)),
+            "deliver" => {
+                for message in self.take(words) {
+                    self.deliver(words.link().1, with_overrides(message, words));
+                }
+            }
+            "drop" => drop(self.take(words)),
             "duplicate" => {
                 let waiting = self.links.entry(words.link()).or_default();
                 waiting.extend(waiting.clone());
@@ -194,11 +203,11 @@ impl World {
             }
             "replay" => {
                 for message in self.copies[words.word(1)].clone() {
-                    self.deliver(message.to.replica.0, with_overrides(message, &words));
+                    self.deliver(message.to.replica.0, with_overrides(message, words));
                 }
             }
             "synced" => {
-                let is_selected = words.words.get(2) == Some(&"first");
+                let is_selected = words.has(2, "first");
                 let count = if is_selected { 1 } else { usize::MAX };
                 self.host(id(1)).sync(count);
                 self.drain(id(1));
@@ -210,9 +219,9 @@ impl World {
             }
             "hang" => self.host(id(1)).is_disk_hung = true,
             "unhang" => self.host(id(1)).is_disk_hung = false,
-            "cut" => self.cut(&words),
-            "heal" if words.words.len() > 1 => {
-                for link in self.named_links(&words) {
+            "cut" => self.cut(words),
+            "heal" if words.get(1).is_some() => {
+                for link in self.named_links(words) {
                     self.cut.remove(&link);
                     self.cut_bulk.remove(&link);
                 }
@@ -221,7 +230,7 @@ impl World {
                 self.cut.clear();
                 self.cut_bulk.clear();
             }
-            "advance" => self.advance(&words),
+            "advance" => self.advance(words),
             "due" => {
                 let host = self.host(id(1));
                 host.clock = host.clock.max(host.raft().deadline().unwrap().as_nanos());
@@ -250,12 +259,6 @@ impl World {
                 self.host(id(1)).crash();
             }
             "status" => self.status(),
-            "quietly" => {
-                let rest = line
-                    .strip_prefix("quietly ")
-                    .expect("`quietly` should be followed by a command");
-                self.with_verbosity(Verbosity::Nothing, |world| world.run_command(rest));
-            }
             other => panic!("unknown command {other:?}"),
         }
     }
@@ -269,8 +272,13 @@ impl World {
         self.verbosity = before;
     }
 
-    fn member_id(&self, id: u64) -> MemberId {
-        self.hosts[&id].config.id
+    fn report_peer(&mut self, id: u64, peer: u64, input: fn(MemberId) -> Input) {
+        let peer = self.member_id(peer);
+        self.step(id, input(peer));
+    }
+
+    fn member_id(&mut self, id: u64) -> MemberId {
+        self.host(id).config.id
     }
 
     fn claim(&mut self, leader: u64, joiner: u64) {
@@ -292,17 +300,18 @@ impl World {
 
     fn elect_by(&mut self, words: &Words<'_>) {
         let id = words.id(1);
-        let voters: Vec<u64> = match words.words.get(3..) {
-            Some(voters) if !voters.is_empty() => voters.iter().map(|id| number(id)).collect(),
-            _ => self.hosts.keys().copied().collect(),
+        let voters: Vec<u64> = if words.has(2, "by") {
+            words.rest(3).into_iter().map(number).collect()
+        } else {
+            self.hosts.keys().copied().collect()
         };
         self.with_verbosity(Verbosity::Results, |world| world.elect(id, &voters));
         let term = self.host(id).raft().term();
         self.print(format!("{id} becomes leader, term {term}"));
     }
 
-    fn propose(&mut self, words: &Words<'_>, line: &str) {
-        let text = line.split('"').nth(1).expect("command should be in quotes");
+    fn propose(&mut self, words: &Words<'_>) {
+        let text = words.text();
         let ticket = self.ticket(&format!("{text:?}"));
         let length = words.number("bytes").unwrap_or_default() as usize;
         let payload = Bytes::from(format!("{text:.<length$}"));
@@ -318,8 +327,8 @@ impl World {
     }
 
     /// Returns the number for a proposal. Each process of a replica has its own prefix.
-    fn number(&self, words: &Words<'_>, ticket: u64) -> u64 {
-        let own = self.hosts[&words.id(1)].prefix();
+    fn number(&mut self, words: &Words<'_>, ticket: u64) -> u64 {
+        let own = self.host(words.id(1)).prefix();
         (words.number("prefix").unwrap_or(own) << 32) + ticket + 1
     }
 
@@ -347,8 +356,8 @@ impl World {
     fn change_input(&mut self, words: &Words<'_>) -> Input {
         let directory_of = |id| Some(self.hosts.get(&id)?.config.id.directory_id);
         let changes: Vec<Change> =
-            words.words[2..].iter().map(|word| change(word, directory_of)).collect();
-        let ticket = self.ticket(&words.words[2..].join(" "));
+            words.rest(2).iter().map(|word| change(word, directory_of)).collect();
+        let ticket = self.ticket(&words.rest(2).join(" "));
         let proposal =
             Proposal { members_version: words.number("expecting"), ..Proposal::changes(&changes) };
         let number = self.number(words, ticket);
@@ -357,10 +366,10 @@ impl World {
 
     fn take(&mut self, words: &Words<'_>) -> Vec<Message> {
         let waiting = self.links.entry(words.link()).or_default();
-        match words.words.get(2) {
-            Some(&"first") => waiting.pop_front().into_iter().collect(),
-            Some(&"last") => waiting.pop_back().into_iter().collect(),
-            Some(&"urgent") => {
+        match words.get(2) {
+            Some("first") => waiting.pop_front().into_iter().collect(),
+            Some("last") => waiting.pop_back().into_iter().collect(),
+            Some("urgent") => {
                 let all = std::mem::take(waiting).into_iter();
                 let (urgent, others): (VecDeque<_>, _) =
                     all.partition(|message| message.class() == MessageClass::Urgent);
@@ -368,8 +377,8 @@ impl World {
                 urgent.into()
             }
             Some(nth) => {
-                let offset = number(nth) as usize - 1;
-                if words.words.get(3) == Some(&"kept") {
+                let offset = (number(nth) as usize).checked_sub(1).expect("the first message is 1");
+                if words.has(3, "kept") {
                     return waiting.get(offset).cloned().into_iter().collect();
                 }
                 waiting.remove(offset).into_iter().collect()
@@ -379,7 +388,7 @@ impl World {
     }
 
     fn cut(&mut self, words: &Words<'_>) {
-        if words.words.get(2) == Some(&"bulk") {
+        if words.has(2, "bulk") {
             self.cut_bulk.insert(words.link());
             return;
         }
@@ -390,13 +399,13 @@ impl World {
     }
 
     /// Returns the links that `1->2`, `1-2` or `1` stands for.
-    fn named_links(&self, words: &Words<'_>) -> Vec<(u64, u64)> {
+    fn named_links(&mut self, words: &Words<'_>) -> Vec<(u64, u64)> {
         if words.word(1).contains("->") {
             return vec![words.link()];
         }
         let (id, others): (u64, Vec<u64>) = match words.word(1).split_once('-') {
             Some((id, other)) => (number(id), vec![number(other)]),
-            None => (words.id(1), self.hosts.keys().copied().collect()),
+            None => (self.member_id(words.id(1)).replica.0, self.hosts.keys().copied().collect()),
         };
         let others = others.into_iter().filter(|other| *other != id);
         others.flat_map(|other| [(id, other), (other, id)]).collect()

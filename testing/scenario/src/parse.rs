@@ -1,5 +1,6 @@
 //! Parses scenario commands.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,30 +9,63 @@ use littleraft_core::{
     Change, Entry, EntryKind, Index, LogId, Member, MemberId, Message, ReplicaId, Role, Timing,
 };
 
-/// The words of a command, and its `name=value` options.
+/// The words of a command, its `name=value` options, and its text in quotes.
 pub struct Words<'a> {
-    pub words: Vec<&'a str>,
-    pub options: Vec<(&'a str, &'a str)>,
+    words: Vec<&'a str>,
+    options: Vec<(&'a str, &'a str)>,
+    text: Option<&'a str>,
+    /// The number of words up to the last one that the command has used.
+    used: Cell<usize>,
 }
 
 impl<'a> Words<'a> {
     pub fn parse(line: &'a str) -> Self {
+        let (before, text, after) = match line.split('"').collect::<Vec<_>>()[..] {
+            [before] => (before, None, ""),
+            [before, text, after] => (before, Some(text), after),
+            _ => panic!("expected one pair of quotes"),
+        };
         let mut words = Vec::new();
         let mut options = Vec::new();
-        for word in line.split_whitespace() {
+        for word in before.split_whitespace().chain(after.split_whitespace()) {
             match word.split_once('=') {
                 Some(option) => options.push(option),
                 None => words.push(word),
             }
         }
-        Self { words, options }
+        Self { words, options, text, used: Cell::new(0) }
+    }
+
+    pub fn get(&self, offset: usize) -> Option<&'a str> {
+        let word = self.words.get(offset)?;
+        self.used.update(|used| used.max(offset + 1));
+        Some(word)
     }
 
     pub fn word(&self, offset: usize) -> &'a str {
-        self.words
-            .get(offset)
-            .copied()
-            .unwrap_or_else(|| panic!("missing argument in {:?}", self.words))
+        self.get(offset)
+            .unwrap_or_else(|| panic!("missing argument after {:?}", self.words.join(" ")))
+    }
+
+    /// Returns the words from `offset` on.
+    pub fn rest(&self, offset: usize) -> Vec<&'a str> {
+        (offset..).map_while(|offset| self.get(offset)).collect()
+    }
+
+    /// Returns whether there is a `keyword` at `offset`. Any other word there remains unused.
+    pub fn has(&self, offset: usize, keyword: &str) -> bool {
+        self.words.get(offset) == Some(&keyword) && self.get(offset).is_some()
+    }
+
+    pub fn text(&self) -> &'a str {
+        self.text.expect("the text should be in quotes")
+    }
+
+    /// Panics if the command has ignored its last words.
+    pub fn finish(&self) {
+        if let Some(word) = self.words.get(self.used.get()) {
+            panic!("unexpected argument {word:?}");
+        }
     }
 
     pub fn id(&self, offset: usize) -> u64 {
