@@ -39,7 +39,9 @@ pub extern "C" fn length() -> usize {
 /// is empty, and each further line is a scenario command.
 #[unsafe(no_mangle)]
 pub extern "C" fn run() {
-    std::panic::set_hook(Box::new(|panic| BUFFER.set(panic.to_string().into())));
+    std::panic::set_hook(Box::new(|panic| {
+        BUFFER.set(panic.payload_as_str().unwrap_or_default().into())
+    }));
     let request = String::from_utf8_lossy(&BUFFER.take()).into_owned();
     let mut lines = request.lines();
     enable_mutant(lines.next().unwrap_or_default());

@@ -1,8 +1,9 @@
 // The panel at the top: the task, the narration, the result, and the controls for rewinding.
 
-import { html, useEffect, useState } from './dashboard/preact.js';
+import { html, useEffect, useLayoutEffect, useRef, useState } from './dashboard/preact.js';
 import { Button } from './dashboard/shared.js';
 import { useActions } from './actions.js';
+import { adviceFor } from './advice.js';
 import { exercises } from './exercises/index.js';
 
 /** While playing, the time for one step, and the additional time for each character of a new text. */
@@ -19,9 +20,11 @@ const guarantees = {
 export function Guide() {
   const { session, change } = useActions();
   const { title, about, rule, goal, hint } = session.exercise;
+  const guide = useRef();
+  useLayoutEffect(() => revealSuggestion(guide.current, session));
   return html`
     <section class="panel task">
-      <h1>${title}</h1>
+      <h1 tabindex="-1">${title}</h1>
       <p>${about}</p>
       ${rule && html`
         <label class="rule">
@@ -32,59 +35,78 @@ export function Guide() {
         <p><b>Your goal:</b> ${goal}</p>
         <details><summary>Hint</summary>${hint}</details>`}
     </section>
-    <section class="panel guide" aria-label="Guide">
-      <div role="status" tabindex="0"><${Status} session=${session} /></div>
+    <section class="panel guide" aria-label="Guide" ref=${guide}>
+      <div role="status"><${Status} session=${session} /></div>
       <div class="controls"><${Playback} /><${Rewind} /></div>
     </section>`;
 }
 
+/** Scrolls the highlighted button into the part of the window that the guide does not cover. */
+function revealSuggestion(guide, { steps, failure }) {
+  // A guide that scrolls with the page would leave the window instead.
+  const isSticky = getComputedStyle(guide).position === 'sticky';
+  document.documentElement.style.scrollPaddingTop = `${isSticky ? guide.offsetHeight + 8 : 0}px`;
+  // Before the first step, the learner is still reading the task, and after a typo, still typing.
+  if (isSticky && steps.length && !failure) document.querySelector('.suggested')?.scrollIntoView({ block: 'nearest' });
+}
+
+const Guarantee = ({ property }) => `${property} (${guarantees[property]})`;
+
 function Status({ session }) {
-  const { exercise, failure, violation, isSolved, isRuleOn, cluster: { violations: [risk] } } = session;
+  const { exercise, failure, violation, isSolved, isRuleOn, place, cluster: { violations: [risk] } } = session;
   const following = exercises[exercises.indexOf(exercise) + 1];
-  const isAtEnd = session.isGuided && session.agreed === session.script.length;
   return html`
-    ${failure && html`<p class="result bad">The step <code>${failure.command}</code> was discarded, because the code ${failure.panic}</p>`}
+    ${failure && html`<p class="result bad">The step <code>${failure.command}</code> was discarded: ${failure.reason}.</p>`}
     ${violation && html`
       <p class="result ${isSolved ? 'good' : 'bad'}">
-        <b>${isSolved && 'Solved. '}${violation.property} (${guarantees[violation.property]}) is violated:</b> ${violation.evidence}.
+        <b>${isSolved && 'Solved. '}<${Guarantee} ...${violation} /> is violated:</b> ${violation.evidence}.
         ${exercise.rule && !isRuleOn && ' Switch the rule on to run the same steps with it.'}
       </p>`}
     ${risk && !violation && html`<p class="result warn"><b>The missing rule has had an effect:</b> ${risk.evidence}. It takes further faults to do harm.</p>`}
-    <p>${narration(session)}</p>
-    ${(violation || isAtEnd) && following && html`<p>Next: <a href="#${following.name}">${following.title}</a></p>`}`;
+    ${exercise.rule && isRuleOn && !violation ? html`<${EffectOfRule} session=${session} />` : html`<p>${narration(session)}</p>`}
+    ${(violation || place.isAtEnd) && following && html`<p>Next: <a href="#${following.name}">${following.title}</a></p>`}`;
 }
 
-function narration({ exercise, cluster, steps, script, agreed, next, isGuided, isRuleOn, isSolved, violation }) {
-  if (isRuleOn && !violation) return 'With the rule on, no guarantee is violated. Compare the transcript with the rule on and off.';
-  if (isSolved || (isGuided && agreed === script.length)) return exercise.conclusion;
+function EffectOfRule({ session: { steps, effectOfRule: { prevented, first } } }) {
+  return html`
+    ${prevented && html`
+      <p class="result good"><b>The rule has prevented a violation of <${Guarantee} ...${prevented} />.</b> Without it, ${prevented.evidence}.</p>`}
+    <p>
+      With the rule on, no guarantee is violated.
+      ${first >= 0 && html` It first makes a difference in step ${first + 1}, <code>${steps[first]}</code>. Switch it off to compare the transcripts.`}
+    </p>`;
+}
+
+function narration({ exercise, cluster, steps, place, next, isGuided, isSolved, violation }) {
+  if (isSolved || place.isAtEnd) return exercise.conclusion;
   if (violation) return '';
   if (next) return next.text;
-  if (isGuided && agreed < steps.length) return 'You have left the script. Explore as long as you like, and then return to it.';
+  if (isGuided) return 'You have left the script. Explore as long as you like, and then return to it.';
   if (steps.length && cluster.transcripts.at(-1).some(line => line.endsWith('its term is stale'))) {
     return 'A replica was rejected because its term was out of date. The rejection tells it the current term, so you can then time it out again.';
   }
-  if (steps.length && exercise.goal) return `Not solved yet. Your goal: ${exercise.goal} If you are stuck, undo some steps or read the hint.`;
-  return 'Nothing happens unless you make it happen. Time out a replica to start an election, and deliver or drop its messages.';
+  if (!steps.length) return `Nothing happens unless you make it happen. ${exercise.goal ? 'Use the buttons below.' : adviceFor(cluster)}`;
+  return exercise.goal ? `Not solved yet. Your goal: ${exercise.goal} If you are stuck, undo some steps or read the hint.` : adviceFor(cluster);
 }
 
 function Playback() {
   const { session, change } = useActions();
-  const { exercise, steps, next, agreed, isGuided } = session;
+  const { exercise, steps, next, isGuided, place: { agreed, previous } } = session;
   const [isPlaying, setPlaying] = useState(false);
   const advance = () => change(() => session.perform(next.command));
   useEffect(() => {
     if (!isPlaying || !next) return setPlaying(false);
-    const isNewText = next.text !== session.script[steps.length - 1]?.text;
+    const isNewText = next.text !== previous?.text;
     const timer = setTimeout(advance, STEP_MS + (isNewText ? CHARACTER_MS * next.text.length : 0));
     return () => clearTimeout(timer);
   }, [isPlaying, session, steps, isGuided]);
-  const hasLeft = agreed < steps.length;
+  const hasLeft = !next && agreed < steps.length;
   return html`
     <span class="buttons">
       ${exercise.goal && html`
         <${Button} onClick=${() => change(() => session.showSolution(!isGuided))}>${isGuided ? 'Hide the solution' : 'Show the solution'}<//>`}
       ${isGuided && html`
-        <${Button} class=${next || hasLeft ? 'main' : ''} isDisabled=${!next && !hasLeft} onClick=${hasLeft ? () => change(() => session.seek(agreed)) : advance}>
+        <${Button} class="${next || hasLeft ? 'main' : ''} ${steps.length ? '' : 'first-step'}" isDisabled=${!next && !hasLeft} onClick=${hasLeft ? () => change(() => session.seek(agreed)) : advance}>
           ${hasLeft ? 'Return to the script' : 'Next step'}
         <//>
         <${Button} isDisabled=${!next} onClick=${() => setPlaying(!isPlaying)}>${isPlaying ? 'Pause' : 'Play'}<//>`}

@@ -2,9 +2,10 @@
 
 import { html, render } from './dashboard/preact.js';
 import { Actions } from './actions.js';
+import { CommandForm } from './commands.js';
 import { Core } from './core.js';
 import { Diagram } from './diagram.js';
-import { categories } from './exercises/index.js';
+import { categories, exercises } from './exercises/index.js';
 import { Guide } from './guide.js';
 import { Links, Messages } from './network.js';
 import { Replicas } from './replicas.js';
@@ -13,15 +14,31 @@ import { Scenario, Transcript } from './transcript.js';
 
 const root = document.getElementById('page');
 
+/** Opens the exercise in the URL. Its name alone resumes the learner's last attempt in this tab. */
+function open(core) {
+  const fragment = location.hash || `#${exercises[0].name}`;
+  show(new Session(core, recall(fragment) ?? fragment));
+  scrollTo(0, 0);
+}
+
 function show(session) {
   const change = update => {
     update(session);
     show(session);
-    // Browsers limit the rate of this call, and then throw. The next change corrects the URL.
-    try { history.replaceState(null, '', session.fragment); } catch { /* See above. */ }
   };
   document.title = `${session.exercise.title} – Little Raft playground`;
   render(html`<${Actions.Provider} value=${{ session, change }}><${Page} session=${session} /><//>`, root);
+  remember(session);
+}
+
+function remember({ exercise, fragment }) {
+  // Browsers limit the rate of this call, and then throw. The next change corrects the URL.
+  try { history.replaceState(null, '', fragment); } catch { /* See above. */ }
+  try { sessionStorage.setItem(`#${exercise.name}`, fragment); } catch { /* Without storage, the Back button still works. */ }
+}
+
+function recall(fragment) {
+  try { return sessionStorage.getItem(fragment); } catch { return null; }
 }
 
 function Page({ session: { exercise, cluster } }) {
@@ -44,6 +61,7 @@ function Page({ session: { exercise, cluster } }) {
       <div class="column">
         <${Replicas} cluster=${cluster} />
         <${Transcript} />
+        <${CommandForm} />
         <${Scenario} />
         <section class="panel further" aria-labelledby="further">
           <h2 id="further">Go further</h2>
@@ -59,9 +77,12 @@ function Page({ session: { exercise, cluster } }) {
 try {
   const response = await fetch('core.wasm');
   const core = new Core(await WebAssembly.compile(await response.arrayBuffer()));
-  const open = () => show(new Session(core, location.hash));
-  addEventListener('hashchange', open);
-  open();
+  addEventListener('hashchange', () => {
+    open(core);
+    // The link to this exercise has disappeared, together with the focus.
+    if (document.activeElement === document.body) root.querySelector('h1').focus({ preventScroll: true });
+  });
+  open(core);
 } catch (error) {
   render(html`<main><p class="failed" role="alert">The playground cannot start: ${error.message}</p></main>`, root);
 }

@@ -20,14 +20,7 @@ export function Transcript() {
 }
 
 export function Scenario() {
-  const { session, change } = useActions();
-  const submit = event => {
-    event.preventDefault();
-    // A comma separates the steps in the URL.
-    const commands = event.target.command.value.split(',').map(command => command.trim()).filter(Boolean);
-    change(() => session.perform(...commands));
-    if (!session.failure) event.target.reset();
-  };
+  const { session } = useActions();
   const download = event => { event.currentTarget.href = `data:text/plain;charset=utf-8,${encodeURIComponent(session.toTest())}`; };
   return html`
     <section class="panel scenario" aria-labelledby="scenario">
@@ -37,9 +30,5 @@ export function Scenario() {
         ${' '}<a href="#" download="${session.exercise.name.replaceAll('-', '_')}.txt" onClick=${download}>save the steps as a test</a>
         ${' '}in <code>library/core/tests/scenarios</code>. The test expects the transcript with all rules on.
       </p>
-      <form onSubmit=${submit}>
-        <label>Any scenario command <input name="command" placeholder="transfer 1 to 2" autocomplete="off" autocapitalize="off" /></label>
-        <button>Run</button>
-      </form>
     </section>`;
 }

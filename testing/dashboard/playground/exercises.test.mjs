@@ -56,7 +56,53 @@ test('the tour links to every challenge and example, and to no unknown exercise'
 test('an invalid step in the URL is discarded with the steps after it', () => {
   const session = new Session(core, '#sandbox&steps=timeout+1,explode,crash+1');
   assert.deepEqual(session.steps, ['timeout 1']);
-  assert.match(session.failure.panic, /unknown command "explode"/);
+  assert.match(session.failure.reason, /unknown command "explode"/);
+});
+
+test('a command is never run in part', () => {
+  for (const [command, reason] of [
+    ['crash 1 2', /unexpected argument "2"/],
+    ['transfer 1 2', /unexpected argument "2"/],
+    ['cut 1 2', /unexpected argument "2"/],
+    ['propose 1 "a", crash 1', /unexpected argument ","/],
+    ['propose 1 "a', /quote/],
+    ['propose 9 "a"', /no replica 9/],
+    ['cut 9', /no replica 9/],
+  ]) {
+    const session = new Session(core, '#stale-read');
+    session.perform(command);
+    assert.deepEqual(session.steps, [], command);
+    assert.match(session.failure.reason, reason);
+  }
+});
+
+/** Returns the lesson after its first `count` steps. */
+function lessonAt(count) {
+  const session = new Session(core, '#lesson');
+  for (const { command } of session.script.slice(0, count)) session.perform(command);
+  return session;
+}
+
+test('the lesson continues whichever button delivers its messages', () => {
+  const { script } = lessonAt(0);
+  const expected = logs(play('#lesson'));
+  const single = ({ cluster: { messages } }) => messages.map(({ from, to, number }) => `deliver ${from}->${to} ${number}`);
+  for (const [index, { command }] of script.entries()) {
+    if (!command.startsWith('deliver')) continue;
+    for (const other of ['deliver all', 'deliver all until idle', ...single(lessonAt(index))]) {
+      const session = lessonAt(index);
+      session.perform(other);
+      while (session.next) session.perform(session.next.command);
+      assert.deepEqual(logs(session), expected, `${other} instead of step ${index + 1}`);
+    }
+  }
+});
+
+test('the lesson continues after other steps with the same effect, but not after a lost message', () => {
+  const session = new Session(core, '#lesson&steps=cut+1,heal,timeout+1,deliver+1->3+1,deliver+1->2+1');
+  assert.equal(session.next?.text, session.script[2].text);
+  session.perform('drop 2->1 1', 'drop 3->1 1');
+  assert.equal(session.next, undefined);
 });
 
 test('random buttons violate nothing in the sandbox', () => {

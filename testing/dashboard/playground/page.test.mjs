@@ -54,6 +54,20 @@ const picture = (page, name) => process.env.PICTURES && page.screenshot({ path: 
 /** Performs a command with its own button, which shows that a learner can do it without the guide. */
 const press = (page, command) => page.locator(`[data-command='${command}']:not([aria-disabled])`).dispatchEvent('click');
 
+const phone = { viewport: { width: 360, height: 740 } };
+const transcript = page => page.locator('.transcript li b').allInnerTexts();
+
+/** Runs in the browser. Returns whether one of the elements is in the viewport, and not covered. */
+const isAnyInView = elements => elements.some(element => {
+  const { x, y, width, height } = element.getBoundingClientRect();
+  return [y + 1, y + height - 1].every(top => element.contains(document.elementFromPoint(x + width / 2, top)));
+});
+
+async function enter(page, command) {
+  await page.getByLabel('Any scenario command').fill(command);
+  await button(page, 'Run').click();
+}
+
 test('the lesson can be followed with the highlighted buttons', () => withPlayground('', async page => {
   for (const [index, [text, ...commands]] of lesson.script.entries()) {
     await status(page).getByText(text).waitFor();
@@ -95,13 +109,9 @@ test('a challenge can be solved by keyboard at the width of a phone', () => with
     await page.keyboard.press('Enter');
   }
   await status(page).getByText('Solved.').waitFor();
-  const isUncovered = element => {
-    const { x, y, width, height } = element.getBoundingClientRect();
-    return document.elementFromPoint(x + width / 2, y + height / 2) === element;
-  };
-  assert.ok(await page.locator(':focus').evaluate(isUncovered), 'the focused button is out of view');
+  assert.ok(await page.locator(':focus').evaluateAll(isAnyInView), 'the focused button is out of view');
   await picture(page, 'phone-keyboard');
-}, { viewport: { width: 360, height: 740 } }));
+}, phone));
 
 test('the focus stays with the messages when the focused one is gone', () => withPlayground('#sandbox&steps=timeout+1', async page => {
   await page.getByRole('button', { name: 'Drop from 1 to 3' }).press('Enter');
@@ -131,11 +141,96 @@ test('the URL restores the state, and the saved test passes', () => withPlaygrou
 }));
 
 test('an invalid command is reported and changes nothing', () => withPlayground('#sandbox', async page => {
-  await page.getByLabel('Any scenario command').fill('crash 9');
-  await button(page, 'Run').click();
+  await enter(page, 'crash 9');
   await status(page).getByText('there is no replica 9').waitFor();
   await picture(page, 'invalid-command');
   await page.getByText('No steps yet.').waitFor();
+}));
+
+test('the next exercise opens at its top', () => withPlayground(`#lesson&steps=${commandsOf(lesson).map(encodeURIComponent)}`, async page => {
+  await page.evaluate(() => scrollTo(0, document.body.scrollHeight));
+  await status(page).getByRole('link').dispatchEvent('click');
+  await page.getByRole('heading', { name: challenges[0].title }).waitFor();
+  assert.equal(await page.evaluate(() => scrollY), 0);
+}, phone));
+
+test('an attempt survives a look at the solution', () => withPlayground('#stale-read&steps=crash+2', async page => {
+  await button(page, 'Show the solution').click();
+  await button(page, 'Next step').click();
+  await page.reload();
+  await button(page, 'Hide the solution').click();
+  assert.deepEqual(await transcript(page), ['1. crash 2']);
+}));
+
+test('an attempt survives a look at another exercise', () => withPlayground('#stale-read&steps=crash+2', async page => {
+  await page.getByLabel('Exercise').selectOption('lesson');
+  await page.getByRole('heading', { name: lesson.title }).waitFor();
+  await page.reload();
+  await page.getByLabel('Exercise').selectOption('stale-read');
+  await page.getByRole('heading', { name: 'the stale read' }).waitFor();
+  assert.deepEqual(await transcript(page), ['1. crash 2']);
+}));
+
+test('a command may contain a comma, and the quotes that phones insert', () => withPlayground('#stale-read', async page => {
+  for (const command of ['propose 1 "a,b"', 'propose 1 “c d”']) await enter(page, command);
+  await page.reload();
+  await page.locator('.entries').first().waitFor();
+  assert.equal((await logs(page))[0], '1@1 no-op, 2@1 a,b, 3@1 c d');
+}));
+
+test('a typo is reported without a panic, and opens the list of commands', () => withPlayground('#sandbox', async page => {
+  await enter(page, 'timout 1');
+  assert.doesNotMatch(await status(page).innerText(), /panic|\.rs/);
+  await status(page).getByText('unknown command "timout"').waitFor();
+  await page.getByText('transfer 1 to 2', { exact: true }).waitFor();
+}));
+
+test('each listed command runs', () => withPlayground('#stale-read', async page => {
+  const commands = await page.locator('.commands code').allTextContents();
+  assert.ok(commands.length > 10);
+  for (const command of commands) {
+    await enter(page, command);
+    await button(page, 'Undo').and(page.locator(':not([aria-disabled])')).click();
+  }
+}));
+
+test('the page shows what the rule has prevented', () => withPlayground(`#half-a-majority&rule&steps=${commandsOf(challenges[0]).map(encodeURIComponent)}`, async page => {
+  await status(page).getByText(/prevented a violation of Election Safety.*term 1/).waitFor();
+}));
+
+test('on a phone, the highlighted button and the whole text are always in view', () => withPlayground('', async page => {
+  const hidden = [];
+  const checkText = async step => {
+    const isCutOff = await status(page).evaluate(element => element.scrollHeight > element.clientHeight);
+    if (isCutOff || !await status(page).evaluateAll(isAnyInView)) hidden.push(`the text of ${step}`);
+  };
+  for (const [index, command] of commandsOf(lesson).entries()) {
+    if (!await page.locator('.suggested, .first-step').evaluateAll(isAnyInView)) hidden.push(`the button of step ${index}`);
+    await checkText(`step ${index}`);
+    await press(page, command);
+  }
+  await checkText('the conclusion');
+  for (const challenge of challenges) {
+    await page.evaluate(hash => { location.hash = hash; }, `#${challenge.name}&solution&steps=${commandsOf(challenge).map(encodeURIComponent)}`);
+    await page.getByRole('heading', { name: challenge.title }).waitFor();
+    await page.locator('.transcript').scrollIntoViewIfNeeded();
+    await checkText(challenge.name);
+  }
+  assert.deepEqual(hidden, []);
+}, phone));
+
+test('the advice in the sandbox follows the state of the cluster', () => withPlayground('#sandbox', async page => {
+  for (const [command, advice] of [
+    ['timeout 1', /messages are in flight/i],
+    ['deliver all until idle', /Replica 1 is the leader\. Send it a write/],
+    ['propose 1 "x=1"', /messages are in flight/i],
+    ['deliver all until idle', /committed/],
+    ['crash 1', /no leader.*Time out/],
+    ['crash 2', /majority.*Restart/],
+  ]) {
+    await press(page, command);
+    assert.match(await status(page).innerText(), advice);
+  }
 }));
 
 const states = {
