@@ -1,5 +1,5 @@
-// Finds the learner's place in the script of a lesson, an example or a solution. What counts is the
-// state of the cluster, and not the buttons that have led to it.
+// Finds the learner's place in the script of a lesson, an example or a solution. It depends on the
+// state of the cluster, and not on the buttons that have led to it.
 
 const IDLE = 'deliver all until idle';
 const isDelivery = command => command.startsWith('deliver ');

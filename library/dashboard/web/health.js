@@ -24,7 +24,7 @@ export function problemsOf(frame) {
 
 function faultsOf({ condition, faults = [] }, leader) {
   if (condition !== 'runs' && condition !== 'cut-off') return [];
-  // The verdict or the condition may already say that there is no leader.
+  // The verdict or the condition may already imply that there is no leader.
   return leader && condition === 'runs' ? faults : faults.filter(fault => fault !== 'no-leader');
 }
 
