@@ -41,8 +41,7 @@
 //!
 //! # Limits
 //!
-//! - A group caches 128 KiB of entries, and has up to 1 MiB in flight to each follower. While
-//!   its commands wait for a busy host or link, further ones stay in its queue.
+//! - A group caches 128 KiB of entries, and has up to 1 MiB in flight to each follower.
 //! - Its log files are preallocated, and grow from 128 KiB to 4 MiB each.
 //! - Busy groups with at least three voters share their fsyncs through a journal, unless they set
 //!   their own `disk` or turn off self-healing. It takes about 200 MiB of disk space under load, and

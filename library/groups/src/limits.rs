@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_lock::Semaphore;
 use futures_util::FutureExt;
 use littleraft::config::Timing;
-use littleraft::internal::{Budget, QueueTarget, SharedLimits, SnapshotPermit, Tuning};
+use littleraft::internal::{Budget, SharedLimits, SnapshotPermit, Tuning};
 use littleraft_core::Config;
 use parking_lot::Mutex;
 
@@ -23,9 +23,6 @@ const BUFFER_BYTES: usize = 128 << 10;
 /// The size of the entries that may be in flight to one follower, or to the leader. All groups
 /// share the connection, so they wait for these entries too.
 const IN_FLIGHT_BYTES: usize = 1 << 20;
-/// The queue of one group also delays the others, with which it shares threads and connections.
-const QUEUE_TARGET: QueueTarget =
-    QueueTarget { delay: Duration::from_millis(1), min_bytes: 48 << 10 };
 
 /// The files that a group with a small state keeps open: its lock, its manifest and its segments.
 const GROUP_DESCRIPTORS: u64 = 16;
@@ -50,7 +47,6 @@ pub(crate) fn tuning() -> Tuning {
         initial_timing: Some(Timing::default()),
         interval_factor: 10,
         detects_slow_leader: false,
-        queue_target: QUEUE_TARGET,
         ..Tuning::default()
     }
 }

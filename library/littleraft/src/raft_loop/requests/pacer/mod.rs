@@ -5,7 +5,7 @@
 //! |---|---|
 //! | For its [batch](batching) | The callers of the previous batch have returned. |
 //! | For the [backlog] | The state machine can apply it within about a second. |
-//! | For the [byte window](byte_window) | The cluster can commit it within about a second, or less in a group. |
+//! | For the [byte window](byte_window) | The cluster can commit it within about a second. |
 //! | For the [link](link_window) | Enough earlier commands have reached the leader. |
 //! | After a transient rejection | A short backoff has ended. |
 
@@ -24,7 +24,6 @@ use self::batching::BatchTimer;
 pub(super) use self::batching::COMMAND_BYTES_MAX;
 use self::byte_window::ByteWindow;
 use self::link_window::{LinkWindow, Offset};
-use crate::config::tuning::QueueTarget;
 use crate::raft_loop::shared_core::Core;
 
 /// The backoff before a rejected proposal is resent to the same leader.
@@ -80,11 +79,11 @@ impl Load {
 }
 
 impl Pacer {
-    pub(super) fn new(target: QueueTarget) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             batch: BatchTimer::default(),
             backlog: Backlog::new(),
-            byte_window: ByteWindow::new(target),
+            byte_window: ByteWindow::new(),
             link_window: LinkWindow::new(),
             retry_at: Instant::ZERO,
         }
@@ -189,6 +188,6 @@ impl Pacer {
     pub(super) fn record_leader_change(&mut self) {
         self.retry_at = Instant::ZERO;
         self.link_window.reopen();
-        self.byte_window.reset();
+        self.byte_window = ByteWindow::new();
     }
 }
