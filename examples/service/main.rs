@@ -54,8 +54,6 @@ struct Registry {
     version: u64,
     services: BTreeMap<String, SocketAddr>,
     deadlines: BTreeMap<String, SystemTime>,
-    /// No lease expires before this time.
-    next_check: Option<SystemTime>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -71,7 +69,7 @@ impl StateMachine for Registry {
     type Response = bool;
 
     fn next_deadline(&self) -> Option<SystemTime> {
-        self.next_check
+        self.deadlines.values().min().copied()
     }
 
     fn on_timer(&mut self, context: &Context) {
@@ -79,7 +77,6 @@ impl StateMachine for Registry {
         let deadlines = &mut self.deadlines;
         deadlines.retain(|_, deadline| *deadline > context.time);
         self.services.retain(|name, _| deadlines.contains_key(name));
-        self.next_check = deadlines.values().min().copied();
     }
 
     fn apply(&mut self, command: Command, context: &Context) -> bool {
@@ -87,7 +84,6 @@ impl StateMachine for Registry {
         match command {
             Command::Register { name, address } => {
                 self.deadlines.insert(name.clone(), context.time + LEASE);
-                self.next_check.get_or_insert(context.time + LEASE);
                 self.services.insert(name, address).is_some()
             }
             Command::Remove { name } => {
