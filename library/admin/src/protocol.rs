@@ -136,6 +136,7 @@ fn problem(status: &Status) -> Option<String> {
             return lifecycle;
         }
         Some(Problem::Paused(error)) => error.to_string(),
+        Some(Problem::DiskFull) => "the disk is full".into(),
         Some(Problem::Repairing(cause)) => format!("repairing: {cause}"),
         Some(Problem::SnapshotFailing(error)) => format!("snapshot problem: {error}"),
         Some(Problem::Moved(address)) => describe_move(status.id, address),

@@ -29,6 +29,8 @@ pub enum Problem<'a> {
     Starting,
     /// An error or a divergence has paused its state machine.
     Paused(&'a ApplyError),
+    /// Its disk is full or nearly full.
+    DiskFull,
     /// It repairs its data, because of this cause.
     Repairing(&'a str),
     /// Its last snapshot has failed with this error.
@@ -55,6 +57,8 @@ impl<'a> Problem<'a> {
             Some(Self::Starting)
         } else if let Some(error) = &status.apply_error {
             Some(Self::Paused(error))
+        } else if status.is_disk_full {
+            Some(Self::DiskFull)
         } else if let Some(repair) = repair.filter(|repair| repair.finished_at.is_none()) {
             Some(Self::Repairing(&repair.cause))
         } else if let Some(error) = &status.snapshot_error {

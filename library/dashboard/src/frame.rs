@@ -66,6 +66,8 @@ pub enum Verdict {
     NotFollowing,
     /// The leader's state machine is paused, so it rejects writes.
     LeaderPaused,
+    /// The leader's disk is full, so it rejects writes.
+    LeaderFull,
     /// The leader does not serve a read in time.
     LeaderSlow,
     /// Writes continue, but a voter is not up.
@@ -186,6 +188,8 @@ pub enum Fault {
     Diverged,
     /// An error has paused the application of entries.
     ApplyPaused,
+    /// Its disk is full.
+    DiskFull,
     /// It is repairing its data.
     Repairing,
     /// It cannot take a snapshot.

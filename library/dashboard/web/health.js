@@ -8,7 +8,7 @@ const LAG_THRESHOLD = 1000;
 /** The severity of each verdict. */
 export const levels = {
   empty: 'wait', noMajority: 'bad', outOfReach: 'bad', noLeader: 'wait', notFollowing: 'wait', leaderPaused: 'bad',
-  leaderSlow: 'bad', degraded: 'warn', faulty: 'warn', partial: 'wait', healthy: 'good',
+  leaderFull: 'bad', leaderSlow: 'bad', degraded: 'warn', faulty: 'warn', partial: 'wait', healthy: 'good',
 };
 
 /** Lists the problems of the members in a frame. */

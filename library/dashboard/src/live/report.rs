@@ -65,10 +65,13 @@ pub fn now_micros() -> u64 {
 }
 
 fn replica(status: &Status, has_read_failed: bool) -> Replica {
-    let (condition, fault) = match Problem::of(status) {
-        Some(problem) => without_text(problem),
-        None => (Condition::Runs, has_read_failed.then_some(Fault::CannotRead)),
-    };
+    let problem = Problem::of(status);
+    let (condition, fault) = problem.map_or((Condition::Runs, None), without_text);
+    let mut faults = with_mismatch(fault, status);
+    // A leader's other problems must not hide that requests fail.
+    if has_read_failed && (problem.is_none() || status.state == State::Leader) {
+        faults.push(Fault::CannotRead);
+    }
     Replica {
         id: status.id.to_string(),
         state: match status.state {
@@ -78,7 +81,7 @@ fn replica(status: &Status, has_read_failed: bool) -> Replica {
             State::Leader => frame::State::Leader,
         },
         condition,
-        faults: with_mismatch(fault, status),
+        faults,
         term: status.term,
         leader: status.leader.map(|leader| leader.to_string()),
         log: Log {
@@ -104,6 +107,7 @@ fn without_text(problem: Problem<'_>) -> (Condition, Option<Fault>) {
         Problem::Starting => return (Condition::Starts, None),
         Problem::Paused(error) if error.kind == ErrorKind::InvalidData => Fault::Diverged,
         Problem::Paused(_) => Fault::ApplyPaused,
+        Problem::DiskFull => Fault::DiskFull,
         Problem::Repairing(_) => Fault::Repairing,
         Problem::SnapshotFailing(_) => Fault::SnapshotFailing,
         Problem::Moved(_) => Fault::Moved,

@@ -107,6 +107,8 @@ pub struct Status {
     /// The reason why this replica's last snapshot has failed. The log grows until one succeeds.
     #[serde(serialize_with = "as_text")]
     pub snapshot_error: Option<Arc<str>>,
+    /// Whether the disk is full or nearly full. A leader then rejects commands.
+    pub is_disk_full: bool,
     /// The reason why the replica has stopped permanently. It remains `None` during a repair.
     #[serde(serialize_with = "as_text")]
     pub stopped: Option<StopReason>,
@@ -198,6 +200,7 @@ impl Status {
             repair: None,
             apply_error: None,
             snapshot_error: None,
+            is_disk_full: false,
             stopped: None,
         }
     }

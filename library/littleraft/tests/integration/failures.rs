@@ -181,6 +181,7 @@ fn full_disk_rejects_proposals_and_recovers() {
         result.err()
     });
     assert_eq!(error, Unavailable::DiskFull.into());
+    assert!(replica.status().is_disk_full);
     assert_eq!(wait(replica.read(|journal| journal.commands.len())), Ok(count));
     disk.free_space();
     until_some("proposals succeed again", || wait(cluster.at(1).propose("4".into())).ok());

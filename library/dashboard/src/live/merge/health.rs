@@ -38,6 +38,8 @@ fn verdict(health: &Health, replicas: &[Replica]) -> Verdict {
     };
     if leader.faults.iter().any(|fault| matches!(fault, Fault::ApplyPaused | Fault::Diverged)) {
         Verdict::LeaderPaused
+    } else if leader.faults.contains(&Fault::DiskFull) {
+        Verdict::LeaderFull
     } else if leader.faults.contains(&Fault::CannotRead) {
         Verdict::LeaderSlow
     } else if unknown == 0 && health.up < health.all {
@@ -112,6 +114,7 @@ mod tests {
     fn cluster_with_a_fault_is_not_healthy() {
         for (index, fault, expected) in [
             (0, Fault::ApplyPaused, Verdict::LeaderPaused),
+            (0, Fault::DiskFull, Verdict::LeaderFull),
             (0, Fault::CannotRead, Verdict::LeaderSlow),
             (0, Fault::SnapshotFailing, Verdict::Faulty),
             (1, Fault::ApplyPaused, Verdict::Faulty),

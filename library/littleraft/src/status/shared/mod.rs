@@ -86,6 +86,10 @@ impl SharedStatus {
         self.set(|status| &mut status.snapshot_error, error);
     }
 
+    pub(crate) fn set_disk_full(&self, is_full: bool) {
+        self.set(|status| &mut status.is_disk_full, is_full);
+    }
+
     /// Publishes the last applied entry, and returns whether a caller waits for a status.
     pub(crate) fn set_applied(&self, position: LogId) -> bool {
         self.record_progress(|inner| {
