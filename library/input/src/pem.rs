@@ -127,7 +127,10 @@ impl File {
         let text = align_markers(&ascii.copied().map(char::from).collect::<String>());
         let is_marker = |line: &&str| {
             let has_label = line.contains(label) && !line.contains("REQUEST");
-            has_label && (line.contains("BEGIN") || line.contains("END")) && !line.starts_with('#')
+            let mut words = line.split(|c: char| !c.is_alphanumeric());
+            has_label
+                && !line.starts_with('#')
+                && words.any(|word| ["BEGIN", "END"].contains(&word))
         };
         text.lines().filter(is_marker).count()
     }

@@ -89,7 +89,9 @@ fn each_certificate_of_a_concatenation_is_trusted() {
     let files = Files::new();
     let Files { first, second, .. } = &files;
     for bundle in [
-        format!("{first}# BEGIN the new CA\nsubject=new\n{second}# END\n"),
+        format!(
+            "{first}# BEGIN the new CA\nsubject=CN=BACKEND CERTIFICATE AUTHORITY\n{second}# END\n"
+        ),
         format!("{}{second}", first.trim_end()),
         format!("{first}\u{feff}{second}"),
         format!("{}\u{feff}{second}", first.trim_end()),

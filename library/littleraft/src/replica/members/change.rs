@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use littleraft_core::join::is_wildcard;
 use littleraft_core::{Change, Codec, Member, Membership, ReplicaId, Role, Timing};
+use littleraft_input::is_host_and_port;
 
 use crate::config::addresses::{
     ADDRESS_BYTES_MAX, is_same_address, is_tcp_address, is_valid_address,
@@ -331,9 +332,10 @@ impl MemberRules {
         Ok(())
     }
 
-    /// Checks the addresses of the members through which a replica joins.
+    /// Checks the addresses of the members through which a replica joins. They are not stored, so
+    /// a wildcard is harmless.
     pub(crate) fn check_contacts(&self, addresses: &[String]) -> Result<(), StartError> {
-        match addresses.iter().find(|address| self.has_hosts && !is_tcp_address(address)) {
+        match addresses.iter().find(|address| self.has_hosts && !is_host_and_port(address)) {
             Some(address) => Err(StartError::Config(format!(
                 "`join` has an invalid address {address:?}; use the host:port of a member"
             ))),
