@@ -140,7 +140,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// The closure runs on the current state, and again after each batch of entries and each
     /// received snapshot. It may skip intermediate states, or see the same state twice. If
-    /// thousands of calls wait, they run less often, so that they take a fifth of the time at most.
+    /// thousands of calls wait, they run less often, so that they barely delay commands.
     /// No commands are applied while it runs, so it must return quickly and must not wait for a
     /// replica. It does not run while applying is [paused](crate::status::Status::apply_error).
     ///

@@ -146,6 +146,13 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
+    /// Checks the watches at once if they have skipped the last change.
+    pub(super) fn check_skipped_watches(&mut self) {
+        if self.check_timer.deadline().is_some() {
+            self.check_watches();
+        }
+    }
+
     pub(super) fn check_watches(&mut self) {
         let started_at = self.workers.host.monotonic();
         self.watches.retain(|watch| watch.check(&self.state.machine));
