@@ -152,18 +152,19 @@ fn every_documented_message_exists() {
 /// complete copy of the data.
 #[test]
 fn no_message_advises_deleting_data() {
-    let sources = server_sources();
-    for advice in [
-        "empty the directory",
-        "empty its directory",
-        "empty its data",
-        "empty their data",
-        "remove its data",
-        "then its data",
-        "choose another directory",
-    ] {
-        let context =
-            sources.find(advice).map(|at| &sources[at.saturating_sub(100)..at + advice.len()]);
-        assert_eq!(context, None);
+    let mut advice = vec!["then its data".to_owned(), "choose another directory".to_owned()];
+    for verb in ["clear", "delete", "empty", "erase", "remove", "wipe"] {
+        for determiner in ["the", "its", "their", "this", "that", "your"] {
+            for noun in ["data", "directory", "directories", "volume"] {
+                advice.push(format!("{verb} {determiner} {noun}"));
+            }
+        }
     }
+    let sources = server_sources().to_lowercase();
+    let found: Vec<&str> = sources
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .filter(|line| advice.iter().any(|phrase| line.contains(phrase.as_str())))
+        .collect();
+    assert!(found.is_empty(), "{found:#?}");
 }
