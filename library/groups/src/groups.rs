@@ -30,6 +30,15 @@ use crate::upgrade::finish_upgrade;
 ///
 /// Clones refer to the same host, which stops when the last one is dropped. The methods that create,
 /// open, list or remove groups block on the disk, and several threads may call them at once.
+///
+/// A group differs from a single replica in these ways:
+///
+/// | Topic | In a group |
+/// |---|---|
+/// | Timeouts | The heartbeat interval is 1 s, and the election timeout is 3 s. Hosts watch each other, so they detect a failed host in under a second. |
+/// | Status | Fields that are documented as updated once per second can be 10 s old. |
+/// | Leaders | They are spread evenly, and leave a host that has a slow disk or network, or that other members cannot reach. Set a priority to keep a leader in place. |
+/// | Resources | Groups share threads, memory and snapshot transfers, as `Options` describes. Observers must therefore not block, but `apply` may. A new group needs about 420 KiB of disk space, and 16 file descriptors. |
 pub struct Groups<M: RawStateMachine> {
     handle: Arc<Handle<M>>,
 }
@@ -164,7 +173,8 @@ impl<M: RawStateMachine> Groups<M> {
     }
 
     /// Deletes a group and its data on all hosts. Call it on any host that has the group. A host
-    /// that is down deletes its copy when it returns, and the id cannot be used again.
+    /// that is down deletes its copy when it returns, and the id cannot be used again. A
+    /// `state_dir` that you have chosen is not deleted.
     ///
     /// # Errors
     /// Returns [`Error::Delete`] if the group has no quorum, and the errors of [`get`](Self::get).

@@ -111,7 +111,8 @@ impl Admin {
     /// The command-line tool and the dashboard also use a token as a
     /// [secret](Tls::from_secrets), to encrypt their connections to other hosts. That requires the
     /// endpoint's [own port](Self::serve), the feature `tls-ring` or another crypto provider, and
-    /// 32 random characters. Other clients can use plain HTTP.
+    /// 32 random characters. They otherwise refuse to send the token, unless you opt out with
+    /// `--allow-plain-text` and `allow_plain_text`. Other clients can use plain HTTP.
     pub fn tokens(mut self, tokens: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let tokens = tokens.into_iter().map(Into::into).filter(|token: &String| !token.is_empty());
         self.tokens.get_or_insert_default().extend(tokens);
@@ -199,7 +200,8 @@ impl Admin {
     }
 
     /// Returns the endpoint of the replica that `builder` starts as a router. Its dashboard shows
-    /// the view of this replica, and the command-line tool needs the endpoints of all members.
+    /// the view of this replica, and the command-line tool needs the endpoints of all members, each
+    /// with its path, as in `127.0.0.1:8001/admin`.
     ///
     /// An open dashboard is a response that ends only when the replica stops, so limit the time
     /// that a graceful shutdown waits for this router.

@@ -29,14 +29,15 @@ pub use littleraft_net::Tls;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// A token that keeps replicas of different deployments apart. Use the same value on all
-    /// replicas. It is not a secret. A cluster admits no replica with a different token, unless it
-    /// lists that replica's id and address, the replica uses [`join`](crate::Builder::join), and
-    /// either its token is empty or it has just been added.
+    /// A name that keeps the replicas of different deployments apart. Use the same value on all
+    /// replicas. It is not a secret.
     ///
-    /// A member that is alone, in its membership and its settings, records a new address. With a
-    /// new token, it becomes a separate cluster with a new id. Any other member refuses to start if
-    /// its data directory has both another token and another address.
+    /// | A replica with another token | Result |
+    /// |---|---|
+    /// | is empty | It is rejected. With [`join`](crate::Builder::join), a listed member may omit the token, and one that has just been added may have any. |
+    /// | has data and peers, and its recorded address | It resumes, and logs a warning. |
+    /// | has data and peers, and another address | It refuses to start. |
+    /// | has data, and no peer in its membership or settings | It becomes a separate cluster with a new id. |
     pub token: String,
     /// Whether a replica whose [`members`](crate::Builder::members) list only itself admits members
     /// over a network. Defaults to `false`, because it would bootstrap a second cluster after
@@ -109,7 +110,7 @@ pub struct Config {
     ///
     /// The limit grows by the snapshot data that the follower has received, but never exceeds the
     /// free disk space. The log is released when the follower has caught up, or has been silent for
-    /// a minute. If the limit ends a transfer, the leader logs a warning.
+    /// a minute. If the limit ends a transfer, the leader logs a warning, and starts it over.
     pub catch_up_bytes: u64,
 
     /// The total size of a leader's uncommitted commands, and of each replica's pending proposals,
@@ -140,7 +141,8 @@ pub struct Config {
     /// value on all replicas.
     ///
     /// Leases are safe only if clock drift stays within [`clock_drift`](Self::clock_drift), which
-    /// is not guaranteed on virtual machines that can be paused.
+    /// is not guaranteed on virtual machines that can be paused. They also delay failover after a
+    /// crash, because the election waits until the lease expires.
     pub lease_duration: Option<Duration>,
     /// The maximum drift between two clocks during one lease. Defaults to 10 ms.
     pub clock_drift: Duration,

@@ -22,7 +22,8 @@ pub struct Context {
     /// 100 ms per second.
     ///
     /// The interval between two entries includes any outage, so let
-    /// [`on_timer`](crate::StateMachine::next_deadline) expire a lease, which waits after one.
+    /// [`on_timer`](crate::StateMachine::next_deadline) expire a lease, which waits after one. If
+    /// all replicas have restarted, the outage counts from the last entry.
     ///
     /// **Cluster time is not the date.** After a clock error of one hour is corrected, cluster time
     /// needs ten hours to converge. Don't compare it with timestamps from other sources. If `apply`

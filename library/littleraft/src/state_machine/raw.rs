@@ -200,6 +200,9 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// The data does not have to be synced. A crash may lose the most recent commits, but must
     /// never leave a partial commit.
     ///
+    /// A slow commit gets larger batches. If it takes more than about 200 ms, a burst of commands
+    /// can fail with `Busy`.
+    ///
     /// # Errors
     /// After [`io::ErrorKind::StorageFull`] or [`io::ErrorKind::QuotaExceeded`], the replica pauses
     /// and retries the call, so the call must be safe to repeat. [`io::ErrorKind::InvalidData`]
@@ -229,6 +232,10 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     ///
     /// The default does nothing, which suits a state machine that syncs each commit or syncs in the
     /// background. The status reports a state machine that never becomes durable.
+    ///
+    /// It is also called after at most about five seconds of work, so that restarts are short. If a
+    /// full disk only prevents it from writing, return `Ok` without advancing `last_persisted`, and
+    /// the library calls it again.
     ///
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] starts a repair, and any other error stops the replica.

@@ -95,6 +95,10 @@ impl<M: RawStateMachine> App<M> {
     /// snapshot is restored. A large value is compared less often: one entry is skipped for each
     /// 16 KiB of its `Debug` text, up to a sixteenth of the log. The latest 100,000 values are kept
     /// for lagging replicas. Replicas with different types of state machine are not compared.
+    ///
+    /// To compare a durable state after each command, wait for each response before you send the
+    /// next command. Without this method or a digest, a difference in the state goes unnoticed if a
+    /// later command overwrites it.
     pub fn compare<T: PartialEq + Debug + Send + 'static>(
         mut self,
         value: impl Fn(&M) -> T + Send + Sync + 'static,

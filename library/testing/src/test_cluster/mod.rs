@@ -304,6 +304,11 @@ impl<M: RawStateMachine> TestCluster<M> {
     ///
     /// This affects the [timestamps](littleraft::Context::time) of the entries that the host
     /// appends as the leader. It affects neither timeouts nor your own calls of `SystemTime::now`.
+    ///
+    /// The cluster time starts at 2030-01-01, and follows the leader's clock by running up to 10%
+    /// fast or slow. If the host restarts, and is elected before it receives the time from another
+    /// leader, the cluster time jumps forward to its clock. Deadlines can then expire at once, and
+    /// `heal` does not undo the jump.
     pub fn shift_clock(&self, id: u64, seconds: i64) {
         self.hosts.get(id).hardware.clock_error.fetch_add(seconds, Ordering::Relaxed);
         self.record(format!("the clock of {id} jumps by {seconds:+} s"));

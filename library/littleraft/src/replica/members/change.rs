@@ -66,6 +66,10 @@ impl MemberChange {
 
     /// Adds a learner, which receives the log but does not vote until it is
     /// [promoted](Self::promote).
+    ///
+    /// Up to 20 learners are tested. A read does not wait for them, and they do not contact each
+    /// other, but each one costs every voter four threads and ten file descriptors, and the leader
+    /// a copy of each entry.
     pub fn add_learner(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
         self.join(id, address, Role::Learner, false)
     }

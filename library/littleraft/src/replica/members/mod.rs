@@ -102,7 +102,8 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// Returns an error if the change is invalid or times out. Each variant of [`MembersError`]
-    /// documents whether the membership may have changed.
+    /// documents whether the membership may have changed. While a majority of the new voters cannot
+    /// write, the change is rejected with `ChangeErrorKind::NoQuorum`, and is safe to retry.
     pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
         if let Err(error) = change.check(self.handle.rules.has_hosts) {
             return Pending::failed(error);
