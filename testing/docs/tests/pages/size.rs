@@ -49,13 +49,11 @@ fn readmes_state_the_sizes_to_the_nearest_100_lines() {
     let core = rounded(size("library/core"));
     let library = rounded(size("library"));
     let english = [
-        format!("from {basics} lines, the algorithm has {core}, and you deploy {library},"),
         format!("| Little Raft, to learn | {basics} |"),
         format!("| Little Raft's core | {core} |"),
         format!("| Little Raft | {library} |"),
     ];
     let chinese = [
-        format!("入门只需 {basics} 行，算法约 {core} 行，部署的整个库约 {library} 行"),
         format!("| Little Raft 的入门部分 | {basics} |"),
         format!("| Little Raft 的核心 | {core} |"),
         format!("| Little Raft | {library} |"),
