@@ -113,7 +113,7 @@ async fn write(journal: Arc<Journal>, host: Arc<dyn Host>) {
 }
 
 async fn maintain(journal: Arc<Journal>, host: Arc<dyn Host>) {
-    while !journal.is_closed() {
+    while journal.in_use().await {
         close_on_failure(&journal, journal.maintain());
         host.sleep_until(host.monotonic() + MAINTENANCE_INTERVAL).await;
     }
@@ -121,7 +121,7 @@ async fn maintain(journal: Arc<Journal>, host: Arc<dyn Host>) {
 
 /// A trim takes fsyncs for each log, so it has its own task, and does not delay a checkpoint.
 async fn trim(journal: Arc<Journal>, host: Arc<dyn Host>) {
-    while !journal.is_closed() {
+    while journal.in_use().await {
         let trimmed = if journal.is_trim_due() { journal.trim() } else { Ok(()) };
         let delay = match trimmed {
             Ok(()) => MAINTENANCE_INTERVAL,

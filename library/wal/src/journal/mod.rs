@@ -61,11 +61,15 @@ littleraft_core::impl_debug!(Journal { id });
 struct State {
     next: Commit,
     writer: Option<Waker>,
+    /// The tasks that wait until the journal is [in use](Journal::in_use).
+    sleepers: Vec<Waker>,
     /// The logs that may need copies, by the number in their mark.
     logs: BTreeMap<u64, Arc<Shared>>,
     last_number: u64,
     /// The last durable entry.
     last: u64,
+    /// The value of `last` at the start of the last maintenance.
+    maintained: u64,
     /// The size of the copies since the last trim.
     bytes: usize,
     /// The last entry that no log needs, until the writer has dropped it.
@@ -160,17 +164,36 @@ impl Journal {
             Err(Error::NoSpace { .. }) => self.state.lock().is_disk_full = true,
             Err(error) => return Err(error),
         }
+        self.state.lock().wake_sleepers();
         Ok(())
     }
 
+    /// Waits until maintenance or a trim may be needed, so that an idle host has no timers for them.
+    /// Returns `false` once the journal is closed.
+    pub async fn in_use(&self) -> bool {
+        poll_fn(|context| {
+            let mut state = self.state.lock();
+            let is_idle = state.logs.is_empty() && state.maintained == state.last;
+            if state.is_closed || !is_idle || state.is_trim_due(self.trim_bytes) {
+                return Poll::Ready(!state.is_closed);
+            }
+            state.sleepers.push(context.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
     /// Checks the files, records the journal's end and prepares its next segment. Call it several
-    /// times per second.
+    /// times per second while the journal is [in use](Self::in_use).
     ///
     /// # Errors
     ///
     /// Fails if the disk fails or the files were deleted, after which the owner must
     /// [close](Self::close) the journal.
     pub fn maintain(&self) -> Result<(), Error> {
+        let mut state = self.state.lock();
+        state.maintained = state.last;
+        drop(state);
         // Any other error only shows that the check could not be performed.
         if let Some(Err(lost @ Error::Corrupt(_))) = self.wal.lock().as_ref().map(Wal::check_files)
         {
@@ -183,9 +206,7 @@ impl Journal {
 
     /// Returns whether the journal has grown enough for a [trim](Self::trim), or has no space left.
     pub fn is_trim_due(&self) -> bool {
-        let state = self.state.lock();
-        let limit = self.trim_bytes.min(state.logs.len().max(1) * TRIM_BYTES_PER_LOG);
-        state.bytes >= limit || state.is_disk_full
+        self.state.lock().is_trim_due(self.trim_bytes)
     }
 
     /// Makes all logs complete without the present copies, and then drops those.
@@ -232,6 +253,7 @@ impl Journal {
         state.is_closed = true;
         state.next = Commit::default();
         state.wake_writer();
+        state.wake_sleepers();
         drop(state);
         *self.maintainer.lock() = None;
         *self.wal.lock() = None;
@@ -251,6 +273,7 @@ impl Journal {
         let state = &mut *self.state.lock();
         state.last_number += 1;
         state.logs.insert(state.last_number, log);
+        state.wake_sleepers();
         Mark { journal: self.id, log: state.last_number, is_lost: false }
     }
 
@@ -283,6 +306,15 @@ impl Journal {
 }
 
 impl State {
+    fn is_trim_due(&self, trim_bytes: usize) -> bool {
+        let limit = trim_bytes.min(self.logs.len().max(1) * TRIM_BYTES_PER_LOG);
+        self.bytes >= limit || self.is_disk_full
+    }
+
+    fn wake_sleepers(&mut self) {
+        self.sleepers.drain(..).for_each(Waker::wake);
+    }
+
     fn wake_writer(&mut self) {
         if let Some(writer) = self.writer.take() {
             writer.wake();

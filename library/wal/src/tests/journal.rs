@@ -200,6 +200,23 @@ fn journal_with_few_logs_is_trimmed_early() {
 }
 
 #[test]
+fn only_a_journal_in_use_needs_maintenance() {
+    let disk = Arc::<TestDisk>::default();
+    let journal = Journal::create(disk.clone(), JOURNAL.as_ref(), 1, 64 << 20).unwrap();
+    let in_use = || pin!(journal.in_use()).poll(&mut Context::from_waker(Waker::noop()));
+    assert_eq!(in_use(), Poll::Pending);
+    let mut wal = join(&disk, "a", &journal);
+    assert_eq!(in_use(), Poll::Ready(true));
+    append(&mut wal, &journal, [1]);
+    wal.leave_journal().unwrap();
+    assert_eq!(in_use(), Poll::Ready(true), "the last append should be maintained");
+    journal.maintain().unwrap();
+    assert_eq!(in_use(), Poll::Pending);
+    journal.close();
+    assert_eq!(in_use(), Poll::Ready(false));
+}
+
+#[test]
 fn size_of_the_journal_is_bounded() {
     let (disk, journal, mut wal) = joined();
     let journal_bytes = || {
