@@ -325,7 +325,7 @@ impl<M: RawStateMachine> Applier<M> {
         self.workers.status.set_apply_error(error.clone());
         if let (Some(error), Some(cause)) = (error, self.divergence_error()) {
             self.workers.warn(error.to_string());
-            self.watches.drain(..).for_each(|watch| watch.reject(cause.clone()));
+            self.watches.list.drain(..).for_each(|watch| watch.reject(cause.clone()));
             let reads = self.early_reads.drain(..).filter_map(|read| read.ticket);
             reads.for_each(|ticket| ticket.reject(cause.clone()));
         }

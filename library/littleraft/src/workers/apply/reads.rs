@@ -108,7 +108,7 @@ impl<M: RawStateMachine> Applier<M> {
         let started_at = self.workers.host.coarse_uptime();
         let watch = (read.run)(&self.state.machine, self.state.visible_index());
         let watch = watch.filter(|watch| !self.is_readable() || watch.check(&self.state.machine));
-        add_watch(&mut self.watches, watch);
+        add_watch(&mut self.watches.list, watch);
         self.read_budget.spend(self.workers.host.coarse_uptime() - started_at);
     }
 
@@ -137,29 +137,9 @@ impl<M: RawStateMachine> Applier<M> {
         if !self.is_readable() {
             return;
         }
-        if !self.watches.is_empty() && self.check_timer.record_change(self.workers.host.monotonic())
-        {
-            self.check_watches();
-        }
+        self.watches.handle_change(&self.state.machine, &*self.workers.host);
         for read in self.early_reads.drain(..).filter(StateRead::is_open) {
             self.queue.push(ApplyWork::Read(read));
         }
-    }
-
-    /// Checks the watches at once if they have skipped the last change.
-    pub(super) fn check_skipped_watches(&mut self) {
-        if self.check_timer.deadline().is_some() {
-            self.check_watches();
-        }
-    }
-
-    pub(super) fn check_watches(&mut self) {
-        let started_at = self.workers.host.monotonic();
-        self.watches.retain(|watch| watch.check(&self.state.machine));
-        self.check_timer.record_check(
-            started_at,
-            self.workers.host.monotonic(),
-            self.watches.len(),
-        );
     }
 }

@@ -3,6 +3,7 @@
 //! The caller's [`Pending`](crate::Pending) owns the closure and the permit, so dropping it frees
 //! both even if the applier is idle or paused.
 
+use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use littleraft_core::Instant;
 use parking_lot::Mutex;
 
 use crate::error::{ReadError, Unavailable};
+use crate::runtime::host::Host;
 use crate::runtime::panics::contain_panic;
 use crate::runtime::pending::{Owned, Responder, Ticket};
 
@@ -88,29 +90,45 @@ pub(crate) fn add_watch<M>(watches: &mut Vec<Watch<M>>, watch: Option<Watch<M>>)
     watches.push(watch);
 }
 
-/// Lets many watches skip some batches of entries, so that they don't delay each of them.
-#[derive(Default)]
-pub(super) struct CheckTimer {
+/// The watches of an applier. If there are many, they skip some batches of entries, so that they
+/// don't delay each of them.
+pub(crate) struct Watches<M> {
+    pub(crate) list: Vec<Watch<M>>,
     paused_until: Instant,
     has_skipped: bool,
 }
 
-impl CheckTimer {
-    /// Records a change of the state, and returns whether the watches are checked now.
-    pub(super) fn record_change(&mut self, now: Instant) -> bool {
-        self.has_skipped = now < self.paused_until;
-        !self.has_skipped
+impl<M> Watches<M> {
+    pub(super) fn new() -> Self {
+        Self { list: Vec::new(), paused_until: Instant::ZERO, has_skipped: false }
     }
 
-    pub(super) fn record_check(&mut self, started_at: Instant, now: Instant, watches: usize) {
-        let time = (now - started_at).min(CHECK_TIME_MAX * watches as u32);
-        *self = Self { paused_until: now + PAUSE_FACTOR * time, has_skipped: false };
+    /// Checks the watches after a change of the state, unless they are paused.
+    pub(super) fn handle_change(&mut self, machine: &M, host: &dyn Host) {
+        self.has_skipped = !self.list.is_empty();
+        if self.has_skipped && host.monotonic() >= self.paused_until {
+            self.catch_up(machine, host);
+        }
     }
 
-    /// Returns when the watches are checked even without another change.
+    /// Returns when [`catch_up`](Self::catch_up) is due, even without another change.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.has_skipped.then_some(self.paused_until)
     }
+
+    /// Checks the watches if they have skipped the last change.
+    pub(super) fn catch_up(&mut self, machine: &M, host: &dyn Host) {
+        if mem::take(&mut self.has_skipped) {
+            let started_at = host.monotonic();
+            self.list.retain(|watch| watch.check(machine));
+            let now = host.monotonic();
+            self.paused_until = now + pause(now - started_at, self.list.len());
+        }
+    }
+}
+
+fn pause(check_time: Duration, watches: usize) -> Duration {
+    PAUSE_FACTOR * check_time.min(CHECK_TIME_MAX * watches as u32)
 }
 
 #[cfg(test)]
@@ -119,14 +137,9 @@ mod tests {
 
     #[test]
     fn pause_is_short_unless_there_are_many_watches() {
-        let at = |millis| Instant::ZERO + Duration::from_millis(millis);
-        let mut timer = CheckTimer::default();
-        timer.record_check(at(0), at(5), 10);
-        assert!(timer.record_change(at(6)));
-        timer.record_check(at(10), at(15), 60_000);
-        assert_eq!(timer.deadline(), None);
-        assert!(!timer.record_change(at(16)));
-        assert_eq!(timer.deadline(), Some(at(35)));
+        let check_time = Duration::from_millis(5);
+        assert_eq!(pause(check_time, 10), Duration::from_micros(40));
+        assert_eq!(pause(check_time, 60_000), Duration::from_millis(20));
     }
 
     #[test]
