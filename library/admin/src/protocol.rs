@@ -127,21 +127,25 @@ pub(crate) struct GroupReport {
 }
 
 fn problem(status: &Status) -> Option<String> {
-    // This includes a shutdown of the process, which the status does not show.
-    let lifecycle = NotReady::of_lifecycle(status).map(|reason| reason.to_string());
-    Some(match Problem::of(status) {
-        Some(Problem::Stopped(reason)) => format!("stopped: {reason}"),
-        _ if lifecycle.is_some() => return lifecycle,
-        None | Some(Problem::RepairWaiting(_) | Problem::Joining(_) | Problem::Starting) => {
-            return lifecycle;
+    let problem = Problem::of(status);
+    // Unlike a readiness probe, a report needs credentials, so it may have the reason for a stop.
+    if !matches!(problem, Some(Problem::Stopped(_)))
+        && let Some(reason) = NotReady::of_lifecycle(status)
+    {
+        return Some(reason.to_string());
+    }
+    Some(match problem? {
+        Problem::Stopped(reason) => format!("stopped: {reason}"),
+        Problem::Paused(error) => error.to_string(),
+        Problem::DiskFull => "the disk is full".into(),
+        Problem::Repairing(cause) => format!("repairing: {cause}"),
+        Problem::SnapshotFailing(error) => format!("snapshot problem: {error}"),
+        Problem::Moved(address) => describe_move(status.id, address),
+        Problem::AwaitsRole => AWAITS_ROLE.into(),
+        Problem::NoLeader => "no leader".into(),
+        Problem::RepairWaiting(_) | Problem::Joining(_) | Problem::Starting => {
+            unreachable!("`of_lifecycle` should describe this problem")
         }
-        Some(Problem::Paused(error)) => error.to_string(),
-        Some(Problem::DiskFull) => "the disk is full".into(),
-        Some(Problem::Repairing(cause)) => format!("repairing: {cause}"),
-        Some(Problem::SnapshotFailing(error)) => format!("snapshot problem: {error}"),
-        Some(Problem::Moved(address)) => describe_move(status.id, address),
-        Some(Problem::AwaitsRole) => AWAITS_ROLE.into(),
-        Some(Problem::NoLeader) => "no leader".into(),
     })
 }
 

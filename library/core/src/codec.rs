@@ -12,7 +12,6 @@
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::convert::Infallible;
 use core::fmt;
 use core::time::Duration;
 
@@ -91,10 +90,10 @@ impl AsRef<Bytes> for Source<'_> {
 struct Sink<'a>(&'a mut BytesMut);
 
 impl Write for Sink<'_> {
-    type Error = Infallible;
+    type Error = !;
 
     #[inline]
-    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), !> {
         self.0.extend_from_slice(bytes);
         Ok(())
     }

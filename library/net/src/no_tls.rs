@@ -1,6 +1,5 @@
 //! Replaces `tls/` when the `tls` feature is disabled. All types are uninhabited.
 
-use std::convert::Infallible;
 use std::io;
 
 use bytes::Bytes;
@@ -10,10 +9,10 @@ use crate::stream::Stream;
 
 /// The TLS configuration of a replica. It cannot be constructed without the `tls` feature.
 #[derive(Clone, Debug)]
-pub struct Tls(Infallible);
+pub struct Tls(!);
 
 #[derive(Debug)]
-pub(crate) struct Session(Infallible);
+pub(crate) struct Session(!);
 
 impl Tls {
     /// Never fails, because no value of this type exists.

@@ -1,7 +1,6 @@
 //! Routes gRPC requests to their services, after recording metrics and authorizing the caller.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::Request;
@@ -37,7 +36,7 @@ impl Services {
     /// Adds all methods of `service`.
     pub fn with<S>(mut self, service: S) -> Self
     where
-        S: Service<Request, Error = Infallible, Response: IntoResponse, Future: Send>,
+        S: Service<Request, Error = !, Response: IntoResponse, Future: Send>,
         S: NamedService + Clone + Send + Sync + 'static,
     {
         let descriptor = SCHEMA.get_service_by_name(S::NAME);

@@ -1,6 +1,5 @@
 //! A type-erased request handler.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -10,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use tower::Service;
 
-type ResponseFuture = BoxFuture<'static, Result<Response, Infallible>>;
+type ResponseFuture = BoxFuture<'static, Result<Response, !>>;
 
 /// An async function from a request to its response. Unlike axum's routers and middleware, nested
 /// handlers are not cloned for each request, which is a large part of the cost of a small request.
@@ -31,7 +30,7 @@ impl Handler {
     /// Creates a handler from a service that is always ready, such as a router or a gRPC service.
     pub fn from_service<S>(service: S) -> Self
     where
-        S: Service<Request, Error = Infallible, Response: IntoResponse, Future: Send>,
+        S: Service<Request, Error = !, Response: IntoResponse, Future: Send>,
         S: Clone + Send + Sync + 'static,
     {
         Self(Arc::new(move |request| {
@@ -49,10 +48,10 @@ impl Handler {
 /// Lets a gRPC client call the handler directly.
 impl Service<Request<tonic::body::Body>> for Handler {
     type Response = Response;
-    type Error = Infallible;
+    type Error = !;
     type Future = ResponseFuture;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

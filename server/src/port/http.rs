@@ -1,6 +1,5 @@
 //! Serves HTTP/1 and HTTP/2 on client connections, enforcing their limits.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -135,7 +134,7 @@ impl ConnectionState {
     fn handle(
         self: Arc<Self>,
         mut request: Request<Incoming>,
-    ) -> impl Future<Output = Result<Response, Infallible>> {
+    ) -> impl Future<Output = Result<Response, !>> {
         let Connection { auth_state, request_budget, .. } = &self.connection;
         let anonymous = auth_state.count_request().map(Arc::new);
         let framing = if is_grpc(&request) {

@@ -1,7 +1,5 @@
 //! Helpers that simulate malicious clients and create the user accounts for those clients.
 
-use std::convert::Infallible;
-
 use axum::body::Body as Streamed;
 use axum::http;
 use bytes::Bytes;
@@ -138,7 +136,7 @@ pub async fn call(
     token: &str,
     parts: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Result<Body, Status> {
-    let body = Body::new(Streamed::from_stream(parts.map(Ok::<_, Infallible>)));
+    let body = Body::new(Streamed::from_stream(parts.map(Ok::<_, !>)));
     let request = http::Request::post(path)
         .header("content-type", "application/grpc")
         .header("token", token)

@@ -3,7 +3,6 @@
 //! The replica's threads only queue events. A separate thread samples the status after each event,
 //! and ten times per second. While a dashboard is open, it also reads once per second.
 
-use std::convert::Infallible;
 use std::mem::take;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -94,7 +93,7 @@ impl Recorder {
         Body::from_stream(self.batches().map(|batch| {
             let mut line = serde_json::to_vec(&batch).expect("reports should serialize to JSON");
             line.push(b'\n');
-            Ok::<_, Infallible>(line)
+            Ok::<_, !>(line)
         }))
     }
 

@@ -27,8 +27,7 @@ pub(super) struct Latency {
     /// Newest first.
     samples: VecDeque<Duration>,
     fastest_sync: Option<Duration>,
-    /// The last sampled syncs, newest first. The fastest of them counts for a sample without a sync,
-    /// because a slow disk may complete none in between.
+    /// The last sampled syncs, newest first.
     syncs: [Duration; RECENT_SAMPLES],
     samples_without_sync: usize,
 }
@@ -50,6 +49,8 @@ impl Latency {
         self.samples.truncate(MAX_SAMPLES + MIN_SAMPLES);
     }
 
+    /// Returns the fastest sync since the last sample. A slow disk may complete none in between, so
+    /// the earlier syncs count until the host appears to be idle.
     fn sample_sync(&mut self) -> Duration {
         if let Some(sync) = self.fastest_sync.take() {
             self.syncs.rotate_right(1);

@@ -41,6 +41,7 @@ pub(super) fn request_blocking() -> bool {
     WANTS_TO_BLOCK.get()
 }
 
+#[derive(PartialEq)]
 pub(super) enum Kind {
     /// One thread, which runs the queued tasks as one round, and only then wakes other threads.
     Rounds,
@@ -50,9 +51,7 @@ pub(super) enum Kind {
 
 pub(super) struct Pool {
     name: &'static str,
-    runs_rounds: bool,
-    /// The number of threads that the pool starts without waiting.
-    size: usize,
+    kind: Kind,
     state: Mutex<State>,
     has_task: Condvar,
     has_backlog: Condvar,
@@ -77,11 +76,15 @@ impl State {
 impl Pool {
     pub(super) fn new(name: &'static str, kind: Kind) -> Arc<Self> {
         let (state, has_task, has_backlog) = Default::default();
-        let (runs_rounds, size) = match kind {
-            Kind::Rounds => (true, 1),
-            Kind::Threads(size) => (false, size),
-        };
-        Arc::new(Self { name, runs_rounds, size, state, has_task, has_backlog })
+        Arc::new(Self { name, kind, state, has_task, has_backlog })
+    }
+
+    /// Returns the number of threads that the pool starts without waiting.
+    fn size(&self) -> usize {
+        match self.kind {
+            Kind::Rounds => 1,
+            Kind::Threads(size) => size,
+        }
     }
 
     /// Returns whether the caller is in a round of this pool.
@@ -149,7 +152,7 @@ impl Pool {
     /// to replace blocked ones, so the watchdog wakes those.
     pub(super) fn wake(self: &Arc<Self>, tasks: usize) {
         let mut unassigned = tasks;
-        while unassigned > tasks.saturating_sub(self.size) && self.wake_one() {
+        while unassigned > tasks.saturating_sub(self.size()) && self.wake_one() {
             unassigned -= 1;
         }
         if unassigned > 0 {
@@ -161,7 +164,7 @@ impl Pool {
     fn wake_one(self: &Arc<Self>) -> bool {
         self.has_task.notify_one() || {
             let mut state = self.state.lock();
-            state.threads < self.size && self.add_thread(&mut state).is_ok()
+            state.threads < self.size() && self.add_thread(&mut state).is_ok()
         }
     }
 
@@ -173,12 +176,12 @@ impl Pool {
     }
 
     fn work(&self) {
-        if self.runs_rounds {
+        if self.kind == Kind::Rounds {
             ROUNDS_OF.set(ptr::from_ref(self).addr());
         }
         let mut state = self.state.lock();
         while !state.is_closed {
-            if self.runs_rounds && !state.queue.is_empty() {
+            if self.kind == Kind::Rounds && !state.queue.is_empty() {
                 let count = state.queue.len().min(ROUND_TASKS_MAX);
                 let round: Vec<_> = state.queue.drain(..count).collect();
                 MutexGuard::unlocked(&mut state, || {

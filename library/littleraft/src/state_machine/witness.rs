@@ -1,6 +1,5 @@
 //! A replica without a state machine.
 
-use std::convert::Infallible;
 use std::io::{self, Read};
 
 use super::context::Context;
@@ -54,16 +53,16 @@ pub struct Witness(pub(crate) ());
 
 impl RawStateMachine for Witness {
     type Kind = Self;
-    type Command = Infallible;
-    type Response = Infallible;
+    type Command = !;
+    type Response = !;
     type Snapshot = Vec<u8>;
 
-    const COMMAND_ENCODING: Encoding<Infallible> =
+    const COMMAND_ENCODING: Encoding<!> =
         Encoding::new(|never| match *never {}, |_| Err(no_state()));
     /// A witness applies nothing, so it is compatible with every version.
     const VERSION: u32 = u32::MAX;
 
-    fn apply(&mut self, never: Infallible, _: &Context) -> io::Result<Infallible> {
+    fn apply(&mut self, never: !, _: &Context) -> io::Result<!> {
         match never {}
     }
 

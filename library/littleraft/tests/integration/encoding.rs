@@ -253,9 +253,8 @@ fn deeply_nested_input_does_not_overflow_the_stack() {
         let nested = |level: &[u8]| Bytes::from(level.repeat(100_000));
         let chain = Cell::<Chain>::COMMAND_ENCODING.decode(&nested(b"\x81\xa4Link"));
         let tagged = Cell::<TaggedChain>::COMMAND_ENCODING.decode(&nested(b"\x81\xa4next"));
-        for error in [chain.unwrap_err(), tagged.unwrap_err()] {
-            assert!(error.to_string().starts_with("depth limit exceeded"), "{error}");
-        }
+        assert_eq!(chain.unwrap_err().to_string(), "depth limit exceeded (near `Link`)");
+        assert_eq!(tagged.unwrap_err().to_string(), "depth limit exceeded");
     });
 }
 

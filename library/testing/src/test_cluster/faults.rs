@@ -1,6 +1,5 @@
 //! Random faults.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -45,7 +44,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     }
 
     /// Injects faults whenever they are enabled.
-    pub(super) async fn run_faults(&self) -> Infallible {
+    pub(super) async fn run_faults(&self) -> ! {
         let mut is_enabled = self.has_random_faults.subscribe();
         loop {
             drop(is_enabled.wait_for(|is_enabled| *is_enabled).await);

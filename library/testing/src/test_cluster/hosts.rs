@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -306,7 +305,7 @@ impl Hosts {
     }
 
     /// Runs the processes and delivers their messages.
-    pub(super) async fn drive(&self) -> Infallible {
+    pub(super) async fn drive(&self) -> ! {
         let mut timer = pin!(sleep_until(self.shared.origin));
         let mut last_poll = 0;
         let mut busy_turns = 0;

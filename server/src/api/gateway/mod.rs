@@ -5,7 +5,6 @@
 mod messages;
 mod methods;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
@@ -94,7 +93,7 @@ impl Gateway {
             let error = first.as_ref().and_then(|response| response.as_ref().err());
             let code = error.map_or(StatusCode::OK, |status| http_status(status.code()));
             let responses = stream::iter(first).chain(responses);
-            let lines = responses.map(|response| Ok::<_, Infallible>(line(response)));
+            let lines = responses.map(|response| Ok::<_, !>(line(response)));
             return Ok(json_response(code, Body::from_stream(lines)));
         }
         let response = client.client_streaming(requests, path, codec).await?;

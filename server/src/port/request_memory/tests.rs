@@ -1,5 +1,3 @@
-use std::convert::Infallible;
-
 use futures_util::{FutureExt, stream};
 use tonic::Code;
 
@@ -33,7 +31,7 @@ async fn start_request(
         drop(sent);
         std::future::pending().await
     });
-    let parts = stream::iter(parts).chain(stall).map(Ok::<_, Infallible>);
+    let parts = stream::iter(parts).chain(stall).map(Ok::<_, !>);
     let (messages, reader) = memory.split(Body::from_stream(parts), framing, auth_state);
     tokio::spawn(reader);
     is_sent.await.expect_err("sender should be dropped without sending");

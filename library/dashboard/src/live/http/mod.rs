@@ -3,7 +3,6 @@
 mod files;
 mod guard;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -83,7 +82,7 @@ async fn frames(State(shared): State<Arc<Shared>>) -> Response {
         let frames = shared.merger.get_or_start().frames().await;
         let events = frames.map(|frame| {
             let event = Event::default().json_data(frame);
-            Ok::<_, Infallible>(event.expect("frame should serialize to JSON"))
+            Ok::<_, !>(event.expect("frame should serialize to JSON"))
         });
         Sse::new(events).into_response()
     })
