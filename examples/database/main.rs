@@ -1,7 +1,7 @@
 //! A replicated SQLite database with an HTTP API.
 //!
 //! Start three replicas, each in its own terminal. They store their data in `database-1` to
-//! `database-3`, and log which of them is the leader. The HTTP API has no authentication.
+//! `database-3`, and log which of them is the leader.
 //!
 //! ```sh
 //! cargo run --example database -- 1
@@ -22,23 +22,22 @@
 //! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
 //! deleted its directory.
 //!
-//! Status 400 is an SQL error, and the transaction had no effect. After 503, send the request
-//! again. After 504, the transaction may still commit, so repeat it only if that is harmless, for
-//! example because it inserts a unique key.
+//! After status 400, the request is invalid and has had no effect. After 503, send it again. After
+//! 504, the transaction may still commit, so repeat it only if that is harmless, for example
+//! because it inserts a unique key.
 //!
 //! Every replica runs every statement, so the SQL is restricted to what is deterministic. There
 //! are no date or random functions, so pass such values as parameters. A parameter is null, a
 //! number, a string or an array of bytes, and infinity is `9e999`. There are no views and no
 //! `ALTER TABLE`. `rules.rs` has the rules.
 //!
-//! A row has at most 64 KiB, and a request at most 2 MiB. A write may take a million of SQLite's
-//! steps if its rows have up to 2 KiB, and fewer in proportion to its largest row. A request with
-//! only a `CREATE INDEX` has no such limit, and delays all others while it runs. Keep 1 GiB of the
-//! disk free, because a write needs space even if it reaches a limit.
+//! A row has at most 64 KiB, a request 2 MiB, and SQLite's memory 512 MiB. A write may take a
+//! million of SQLite's steps if its rows have up to 2 KiB, and fewer in proportion to its largest
+//! row. A request with only a `CREATE INDEX` has no limit of steps. A slow write delays all others.
+//! Keep 1 GiB of the disk free, because a write needs space even if it reaches a limit.
 //!
-//! The limits end a query that runs away by mistake, but a hostile one can still stall all
-//! replicas, for example while SQLite compiles it. Serve only trusted clients. This program has no
-//! authentication, so it listens only on loopback, with Raft on ports 7211 to 7213.
+//! The limits are for mistakes, not for hostile clients. There is no authentication, so it listens
+//! only on loopback, with Raft on ports 7211 to 7213.
 
 mod digest;
 mod http;
@@ -117,7 +116,7 @@ async fn execute(
     }
 }
 
-/// Only the view is created on the apply thread, so a slow query delays no other request.
+/// Only the read transaction begins on the apply thread, so a slow query delays no other request.
 async fn query(
     State(replica): State<Replica<Database>>,
     Json(Request(statements)): Json<Request>,
@@ -128,10 +127,12 @@ async fn query(
         let response = view.and_then(|view| view.query(&statements));
         drop(permit);
         if matches!(&response, Err(error) if error.kind() == ErrorKind::InvalidData) {
+            // The replica repeats the query, and repairs itself only if that fails again.
             replica.report_corruption(move |store| store.view()?.query(&statements).map(drop));
         }
         response
     });
+    // The task can fail, then the disk, and then the SQL.
     let response = response.await.map_err(unavailable)?.map_err(unavailable)?;
     response.map(Json).map_err(bad_request)
 }

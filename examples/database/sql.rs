@@ -4,6 +4,7 @@
 //! restarted. A request can therefore leave nothing in it, and is never charged for loading the
 //! schema. All replicas must run the same version of SQLite with the same rules.
 
+use std::hint::black_box;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -133,9 +134,7 @@ impl Session {
         self.roll_back()?;
         match result {
             Ok(outputs) => Ok(Ok(outputs)),
-            Err(failure) if failure.is(ErrorCode::OutOfMemory) => {
-                Ok(Err(format!("queries need too much memory (limit: {HEAP_BYTES_MAX} bytes)")))
-            }
+            Err(failure) if failure.is(ErrorCode::OutOfMemory) => Ok(Err(out_of_memory())),
             Err(failure) => failure.into_message().map(Err),
         }
     }
@@ -250,6 +249,17 @@ impl Failure {
         self.1.sqlite_error_code() == Some(code)
     }
 
+    /// Returns whether SQLite has reached its own limit, because the system still has memory.
+    pub fn is_at_memory_limit(&self) -> bool {
+        self.is(ErrorCode::OutOfMemory) && {
+            let mut probe = Vec::<u8>::new();
+            let reserved = probe.try_reserve(2 * HEAP_BYTES_MAX as usize);
+            // The optimizer would otherwise remove the allocation.
+            black_box(&probe);
+            reserved.is_ok()
+        }
+    }
+
     /// Fails unless the SQL has caused the error.
     pub fn into_message(self) -> io::Result<String> {
         Ok(format!("statement {}: {}", self.0, sql_error(self.1)?))
@@ -280,6 +290,10 @@ fn collect_rows(
         rows.push(values);
     }
     Ok(rows)
+}
+
+pub fn out_of_memory() -> String {
+    format!("SQLite has run out of memory (limit for all requests: {HEAP_BYTES_MAX} bytes)")
 }
 
 fn rejected(message: &str) -> rusqlite::Error {

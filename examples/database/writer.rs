@@ -12,7 +12,9 @@ use littleraft::raw::fatal;
 use rusqlite::{Connection, ErrorCode};
 
 use crate::rules::ROW_BYTES_MAX;
-use crate::sql::{Response, Session, Statement, io_error, sql_error};
+use crate::sql::{
+    Failure, Output, Response, Session, Statement, io_error, out_of_memory, sql_error,
+};
 
 /// The limit of a command whose rows are small. Larger rows reduce it in proportion, so that it
 /// also limits the bytes that an endless statement stores.
@@ -34,9 +36,22 @@ impl Writer {
         Self { path, session: None, uncommitted: Vec::new(), applied }
     }
 
-    pub fn apply(&mut self, statements: Vec<Statement>, index: u64) -> io::Result<Response> {
+    /// SQLite's memory is shared with the readers, so a lack of it is an I/O error, which the
+    /// library retries. It is a response only if the command has had all of that memory, as it
+    /// then has on every replica, apart from the few kilobytes of the store's own connections.
+    pub fn apply(
+        &mut self,
+        statements: Vec<Statement>,
+        index: u64,
+        has_readers: bool,
+    ) -> io::Result<Response> {
+        let is_alone = self.session.is_none() && !has_readers;
         let mut session = self.take_session()?;
-        let mut response = self.run(&mut session, &statements)?;
+        let mut response = match self.run(&mut session, &statements)? {
+            Ok(outputs) => Ok(outputs),
+            Err(failure) if is_alone && failure.is_at_memory_limit() => Err(out_of_memory()),
+            Err(failure) => Err(failure.into_message()?),
+        };
         if response.is_ok() && session.can_share_transaction() {
             self.uncommitted.push(statements);
             self.applied = index;
@@ -70,7 +85,11 @@ impl Writer {
 
     /// SQLite does not report the size of the rows, so each attempt doubles their limit, and halves
     /// that of the steps.
-    fn run(&mut self, session: &mut Session, statements: &[Statement]) -> io::Result<Response> {
+    fn run(
+        &mut self,
+        session: &mut Session,
+        statements: &[Statement],
+    ) -> io::Result<Result<Vec<Output>, Failure>> {
         let mut row_bytes = SMALL_ROW_BYTES;
         loop {
             if session.connection.is_autocommit() {
@@ -84,7 +103,7 @@ impl Writer {
             };
             session.roll_back()?;
             if !failure.is(ErrorCode::TooBig) || row_bytes == ROW_BYTES_MAX {
-                return failure.into_message().map(Err);
+                return Ok(Err(failure));
             }
             row_bytes *= 2;
         }
