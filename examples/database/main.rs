@@ -40,6 +40,7 @@
 //! only on loopback, with Raft on ports 7211 to 7213.
 
 mod digest;
+#[path = "../common/http.rs"]
 mod http;
 mod json;
 #[cfg(test)]

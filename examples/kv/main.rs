@@ -28,6 +28,8 @@
 //! deleted its directory. After status 503, send the request again. Status 413 means that a key and
 //! its value exceed the limit, which is slightly less than 2 MiB.
 
+#[path = "../common/http.rs"]
+mod http;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -95,11 +97,9 @@ async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error
         .with_state(replica.clone())
         .nest("/admin", admin)
         .merge(transport::routes(replica.inbox()));
-    tokio::select! {
-        served = axum::serve(listener, routes) => Ok(served?),
-        // This condition never holds, so the wait ends only with the reason for a stop.
-        status = replica.status_when(|_| false) => Ok(status.map(drop)?),
-    }
+    tokio::spawn(http::serve(listener, routes, std::future::pending()));
+    // This condition never holds, so the wait ends only with the reason for a stop.
+    Ok(replica.status_when(|_| false).await.map(drop)?)
 }
 
 async fn put_key(State(replica): Service, Path(key): Path<String>, value: String) -> Response<()> {

@@ -1,7 +1,7 @@
 //! A log collector, which stores the records of many producers in one order.
 //!
 //! Start three replicas, each in its own terminal. They store their data in `log-1` to `log-3`,
-//! and log which of them is the leader. The HTTP API has no authentication.
+//! and log which of them is the leader.
 //!
 //! ```sh
 //! cargo run --example log -- 1
@@ -36,6 +36,8 @@
 //!
 //! There is no authentication, so it listens only on loopback, with Raft on ports 7221 to 7223.
 
+#[path = "../common/http.rs"]
+mod http;
 mod segment;
 mod store;
 #[cfg(test)]
@@ -80,7 +82,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .route("/retention", put(set_retention))
         .with_state(replica.clone());
     println!("replica {id} serves http://{address}");
-    axum::serve(listener, routes).with_graceful_shutdown(shutdown_signal(replica.clone())?).await?;
+    http::serve(listener, routes, shutdown_signal(replica.clone())?).await;
     // Returns the cause if the replica has failed.
     Ok(replica.stop().await?)
 }
