@@ -61,7 +61,9 @@ impl RawStateMachine for Files {
             snapshot.read_exact(&mut header.as_flattened_mut()[1..])?;
             let [number, length] = header.map(u64::from_le_bytes);
             let mut file = File::create(self.path(number))?;
-            io::copy(&mut snapshot.take(length), &mut file)?;
+            if io::copy(&mut snapshot.take(length), &mut file)? < length {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
         }
         Ok(())
     }
