@@ -191,11 +191,12 @@ impl<M: RawStateMachine> Replicas<M> {
     /// Returns the departure of this host's replica, with the members that it knows.
     pub(crate) fn own_departure(&self, group: u64, end: Option<End>) -> Departure {
         let status = self.node.get(group).map(|replica| replica.status());
+        let cluster = status.as_ref().ok().and_then(|status| status.cluster_id);
         let members = status.iter().flat_map(|status| &status.membership.members);
         let addresses = members.map(|member| member.address.clone()).collect();
         match self.directory.identity(group) {
             Some(identity) => Departure { end, ..Departure::of(identity, addresses) },
-            None => Departure::default(),
+            None => Departure { cluster, directory_id: None, end, addresses },
         }
     }
 }

@@ -83,6 +83,18 @@ fn one_group_is_restored_while_the_hosts_run() {
 }
 
 #[test]
+fn restore_keeps_old_data_whose_identity_is_unreadable() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..1);
+    wait(members[1].get(0).unwrap().propose(1));
+    members[0].run(&hosts, "backup all").text();
+    std::fs::write(hosts.path("2/groups/0/data/identity"), "corrupt").unwrap();
+    let addresses = members.each_ref().map(|host| host.address.clone());
+    hosts.run(&format!("restore all --group 0 {}", flags(1, &addresses))).text();
+    until("the old data is kept", || hosts.path("2/kept/0/1/data/manifest").exists());
+}
+
+#[test]
 fn restore_ends_a_group_that_has_moved_since_the_backup() {
     let hosts = Hosts::new();
     let members = start_hosts::<3>(&hosts, 0..0);
