@@ -18,7 +18,7 @@ pub(crate) struct Departure {
     /// What has happened to the cluster, unless it continues on other hosts.
     #[cbor(n(2), decode_with = "codec::optional")]
     pub(crate) end: Option<End>,
-    /// The last known members, which know more.
+    /// The last known members, which may have a later departure.
     #[n(3)]
     pub(crate) addresses: Vec<String>,
 }
@@ -38,8 +38,8 @@ pub(crate) enum End {
 /// What hosts send each other about a group, apart from the messages of its replicas.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub(crate) enum Notice {
-    /// The replica with this identity, at this address, has no leader. A host that knows why
-    /// replies with a departure.
+    /// The replica with this identity, at this address, has no leader. A host that has a
+    /// departure of the group replies with it.
     #[n(0)]
     Inquiry(#[n(0)] Identity, #[n(1)] String),
     #[n(1)]

@@ -1,5 +1,10 @@
-//! Opens and discards the replicas of a host, for the application and for the manager. Everything
-//! here blocks on the disk, and excludes other threads from the same group.
+//! Opens and discards the replicas of a host, for the application and for the [manager].
+//!
+//! A method that changes a group holds that group's lock, and blocks on the disk. It first reserves
+//! the group's [`Link`] to the transport, which proves that no earlier replica has its files open.
+//! A group that has left this host has a [`Departure`].
+//!
+//! [manager]: crate::manager
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +25,7 @@ use crate::locks::Locks;
 use crate::node::Node;
 use crate::options::Options;
 use crate::platform::Platform;
-use crate::transport::{Call, Link};
+use crate::transport::{Contact, Link};
 
 pub(crate) type Start<M> =
     Box<dyn Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync>;
@@ -41,7 +46,6 @@ pub(crate) struct Replicas<M: RawStateMachine> {
     awaited: Mutex<BTreeSet<u64>>,
 }
 
-/// The methods for the application.
 impl<M: RawStateMachine> Replicas<M> {
     pub(crate) fn new(
         options: &Options,
@@ -69,7 +73,10 @@ impl<M: RawStateMachine> Replicas<M> {
             awaited: Mutex::default(),
         }
     }
+}
 
+/// The methods for the application.
+impl<M: RawStateMachine> Replicas<M> {
     pub(crate) fn create(
         &self,
         group: u64,
@@ -86,6 +93,7 @@ impl<M: RawStateMachine> Replicas<M> {
             return Ok(replica);
         }
         let link = self.prepare(group)?;
+        // `prepare` may have recorded a departure.
         match self.directory.departure(group)? {
             None => self.launch(group, link, Some(members)),
             Some(_) if self.directory.contains(group)? => self.launch(group, link, None),
@@ -112,7 +120,7 @@ impl<M: RawStateMachine> Replicas<M> {
         if !self.directory.contains(group)? {
             return self.directory.departure(group)?.map(drop).ok_or(Error::NotFound(group));
         }
-        self.record(group, self.own_departure(group, None))
+        self.depart(group, self.own_departure(group, None))
     }
 }
 
@@ -133,38 +141,40 @@ impl<M: RawStateMachine> Replicas<M> {
     }
 
     /// Starts a group if it has a directory, or if it has sent an acceptable `invitation`.
-    pub(crate) fn resume(&self, group: u64, invitation: Option<&Call>) -> Result<(), Error> {
+    pub(crate) fn resume(&self, group: u64, invitation: Option<&Contact>) -> Result<(), Error> {
         let _lock = self.locks.lock(group);
         if !self.needs_start(group) {
             return Ok(());
         }
         let link = self.prepare(group)?;
         let departure = self.directory.departure(group)?;
-        let is_invited = invitation.is_some_and(|call| accepts(departure.as_ref(), call));
+        let is_invited =
+            invitation.is_some_and(|contact| accepts_invitation(departure.as_ref(), contact));
         if is_invited || self.directory.contains(group)? {
             self.launch(group, link, None)?;
         }
         Ok(())
     }
 
-    /// Discards a stopped replica, or starts it again if `departure` no longer applies to it.
+    /// Discards a stopped replica if `departure` covers it or it is empty, or else starts it again.
     pub(crate) fn discard(&self, group: u64, departure: &Departure) -> Result<(), Error> {
         let _lock = self.locks.lock(group);
         let link = self.reserve(group)?;
-        let has_entered =
-            self.directory.identity(group).is_none_or(|own| own.joined_cluster().is_some());
         if !self.directory.contains(group)? {
-            Ok(())
-        } else if self.is_covered(group, departure) {
+            return Ok(());
+        }
+        let may_have_joined =
+            self.directory.identity(group).is_none_or(|own| own.joined_cluster().is_some());
+        if self.is_covered(group, departure) {
             let mut own = self.own_departure(group, departure.end);
             own.cluster = departure.cluster;
             own.addresses.extend_from_slice(&departure.addresses);
-            self.record(group, own)
-        } else if !has_entered && self.is_empty(group) {
+            self.depart(group, own)
+        } else if !may_have_joined && self.is_empty(group) {
             // The group may have just admitted this directory, so its pings must still count.
             let own = Departure { directory_id: None, ..departure.clone() };
-            let earlier = self.directory.departure(group)?.filter(|_| !own.is_deletion());
-            self.record(group, earlier.unwrap_or(own))
+            let earlier = self.directory.departure(group)?;
+            self.depart(group, if own.is_deletion() { own } else { earlier.unwrap_or(own) })
         } else {
             self.launch(group, link, None).map(drop)
         }
@@ -172,14 +182,14 @@ impl<M: RawStateMachine> Replicas<M> {
 
     /// Returns whether `departure` proves that this host's data of the group is obsolete.
     pub(crate) fn is_covered(&self, group: u64, departure: &Departure) -> bool {
-        // A replica whose log is lost or corrupt may still know its cluster, or its removal.
-        let knows_it = |status: Status| {
+        // A replica whose log is lost or corrupt may still report its cluster, or its removal.
+        let is_confirmed_by = |status: Status| {
             status.cluster_id.is_some_and(|cluster| departure.ends(cluster))
-                || status.stopped == Some(StopReason::Removed) && departure.end.is_none()
+                || (status.stopped == Some(StopReason::Removed) && departure.end.is_none())
         };
         match self.directory.identity(group).filter(|own| own.joined_cluster().is_some()) {
             Some(own) => departure.covers(own),
-            None => self.node.get(group).is_ok_and(|replica| knows_it(replica.status())),
+            None => self.node.get(group).is_ok_and(|replica| is_confirmed_by(replica.status())),
         }
     }
 
@@ -188,7 +198,7 @@ impl<M: RawStateMachine> Replicas<M> {
         self.node.get(group).is_ok_and(|replica| replica.status().has_no_data())
     }
 
-    /// Returns the departure of this host's replica, with the members that it knows.
+    /// Returns the departure of this host's replica, with the addresses of its last members.
     pub(crate) fn own_departure(&self, group: u64, end: Option<End>) -> Departure {
         let status = self.node.get(group).map(|replica| replica.status());
         let cluster = status.as_ref().ok().and_then(|status| status.cluster_id);
@@ -216,7 +226,7 @@ impl<M: RawStateMachine> Replicas<M> {
         if let Some(departure) = self.directory.departure(group)?
             && self.directory.identity(group).is_some_and(|own| departure.covers(own))
         {
-            self.record(group, departure)?;
+            self.depart(group, departure)?;
         }
         if self.directory.is_restored(group)? {
             self.end_for_restore(group)?;
@@ -238,11 +248,11 @@ impl<M: RawStateMachine> Replicas<M> {
         own.end = Some(End::Restored);
         own.cluster = own.cluster.or(last.cluster).or(replaced);
         own.addresses.extend(last.addresses);
-        self.record(group, own)
+        self.depart(group, own)
     }
 
-    /// Stores the departure, and removes the directory. The end of a cluster is passed on.
-    fn record(&self, group: u64, mut departure: Departure) -> Result<(), Error> {
+    /// Stores the departure, and removes the group's data. The end of a cluster is passed on.
+    fn depart(&self, group: u64, mut departure: Departure) -> Result<(), Error> {
         departure.addresses.retain(|address| *address != self.options.address);
         departure.addresses.sort_unstable();
         departure.addresses.dedup();
@@ -302,7 +312,7 @@ impl<M: RawStateMachine> Replicas<M> {
 
 /// Returns whether a host with this `departure` may open an empty replica for an invitation. It
 /// never takes part in a second creation, and a directory that it has discarded stays discarded.
-pub(crate) fn accepts(departure: Option<&Departure>, invitation: &Call) -> bool {
+pub(crate) fn accepts_invitation(departure: Option<&Departure>, invitation: &Contact) -> bool {
     departure.is_none_or(|departure| {
         invitation.cluster.is_some_and(|cluster| !departure.ends(cluster))
             && departure.directory_id != Some(invitation.directory_id)

@@ -1,7 +1,7 @@
 //! Finds out whether a replica without a leader still belongs to its group.
 //!
-//! All members that it knows may have left the group too. Its host therefore asks every host that
-//! it knows, and a host that has left the group refers it to the members at that time.
+//! All members in its log may have left the group too. Its host therefore sends an inquiry to every
+//! known host, and one that has left the group refers it to the members at that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::replicas::Replicas;
 /// The time without a leader before the first inquiry, and between two inquiries.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long a ping shows that a cluster wants an empty replica.
-const CALL_LIFETIME: Duration = Duration::from_secs(3);
+const CONTACT_LIFETIME: Duration = Duration::from_secs(3);
 /// How long referrals are kept while all groups have a leader.
 const REFERRAL_LIFETIME: Duration = Duration::from_secs(60);
 const REFERRALS_MAX: usize = 1_024;
@@ -34,7 +34,7 @@ pub(super) struct Inquiries {
 
 struct Watch {
     due: Instant,
-    called_at: Instant,
+    contacted_at: Instant,
 }
 
 impl Inquiries {
@@ -42,24 +42,24 @@ impl Inquiries {
     pub(super) fn watch(&mut self, now: Instant, leaderless: &[u64]) {
         self.groups.retain(|group, _| leaderless.binary_search(group).is_ok());
         for &group in leaderless {
-            // A new replica counts as called, because its invitation has preceded it.
-            self.groups.entry(group).or_insert(Watch { due: now + INTERVAL, called_at: now });
+            // A new replica counts as contacted, because its invitation has preceded it.
+            self.groups.entry(group).or_insert(Watch { due: now + INTERVAL, contacted_at: now });
         }
         if self.groups.is_empty() && now >= self.referred_at + REFERRAL_LIFETIME {
             self.referrals.clear();
         }
     }
 
-    pub(super) fn record_call(&mut self, now: Instant, group: u64) {
+    pub(super) fn record_contact(&mut self, now: Instant, group: u64) {
         if let Some(watch) = self.groups.get_mut(&group) {
-            watch.called_at = now;
+            watch.contacted_at = now;
         }
     }
 
     /// Returns whether a cluster has recently addressed this host. It may be waiting for the vote
     /// of an empty replica.
-    pub(super) fn was_called(&self, now: Instant, group: u64) -> bool {
-        self.groups.get(&group).is_none_or(|watch| now < watch.called_at + CALL_LIFETIME)
+    pub(super) fn was_contacted(&self, now: Instant, group: u64) -> bool {
+        self.groups.get(&group).is_none_or(|watch| now < watch.contacted_at + CONTACT_LIFETIME)
     }
 
     pub(super) fn add_referrals(&mut self, now: Instant, addresses: Vec<String>) {

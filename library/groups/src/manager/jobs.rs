@@ -13,7 +13,7 @@ use littleraft_core::Instant;
 use crate::departure::{Departure, End};
 use crate::error::Error;
 use crate::replicas::Replicas;
-use crate::transport::Call;
+use crate::transport::Contact;
 
 /// The range of the delay between two jobs of a group.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(super) enum Job {
     /// Start the group from its directory, or for this invitation.
-    Start(Option<Call>),
+    Start(Option<Contact>),
     /// Stop the replica, and delete or keep its files.
     Discard(Departure),
     /// Stop the replica, and start the directory that an operator has restored.

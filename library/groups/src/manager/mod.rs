@@ -5,7 +5,7 @@
 //! | A group is on the disk but not open, or has failed | Starts it, with a backoff. |
 //! | A working or a new group lists this host | Starts an empty replica, which joins. |
 //! | A replica was removed, or its group was deleted | Records that, and deletes the files. |
-//! | A replica has had no leader for a while | Asks other hosts why (`inquiries.rs`). |
+//! | A replica has had no leader for a while | Sends inquiries to other hosts (`inquiries.rs`). |
 //! | An operator has restored a group | Moves the old files aside, and starts the new ones. |
 //!
 //! A group that has a leader needs nothing, so it costs almost nothing here.
@@ -25,8 +25,8 @@ use self::inquiries::{Inquiries, answer};
 use self::jobs::{Job, Jobs};
 use crate::departure::{Departure, End, Notice};
 use crate::error::Error;
-use crate::replicas::{Replicas, accepts};
-use crate::transport::{Call, Signal, TICK};
+use crate::replicas::{Replicas, accepts_invitation};
+use crate::transport::{Contact, Signal, TICK};
 
 /// The interval at which the host looks for restored groups.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ impl<M: RawStateMachine> Manager<M> {
 
     fn handle_signal(&mut self, group: u64, signal: Signal) -> Result<(), Error> {
         match signal {
-            Signal::Call(call) => self.handle_call(group, call)?,
+            Signal::Contact(contact) => self.handle_contact(group, contact)?,
             Signal::Notice(Notice::Inquiry(asker, address)) => {
                 answer(&self.replicas, group, asker, address)?;
             }
@@ -110,23 +110,23 @@ impl<M: RawStateMachine> Manager<M> {
         Ok(())
     }
 
-    fn handle_call(&mut self, group: u64, call: Call) -> Result<(), Error> {
+    fn handle_contact(&mut self, group: u64, contact: Contact) -> Result<(), Error> {
         let Replicas { node, directory, .. } = &*self.replicas;
         if node.leaders.has_leader(group) {
             return Ok(());
         }
         match directory.departure(group)? {
-            Some(departure) if !accepts(Some(&departure), &call) => {
-                node.endpoint.notify(&call.source, group, &Notice::Departure(departure));
+            Some(departure) if !accepts_invitation(Some(&departure), &contact) => {
+                node.endpoint.notify(&contact.source, group, &Notice::Departure(departure));
             }
             _ => {
-                if call.cluster.is_some() {
-                    self.inquiries.record_call(self.now, group);
+                if contact.cluster.is_some() {
+                    self.inquiries.record_contact(self.now, group);
                 }
-                if call.is_invitation && node.get(group).is_err() {
-                    // The replica starts too late to receive this call.
-                    self.inquiries.add_referrals(self.now, vec![call.source.clone()]);
-                    self.jobs.add(group, Job::Start(Some(call)));
+                if contact.is_invitation && node.get(group).is_err() {
+                    // The replica starts too late to receive this contact.
+                    self.inquiries.add_referrals(self.now, vec![contact.source.clone()]);
+                    self.jobs.add(group, Job::Start(Some(contact)));
                 }
             }
         }
@@ -137,8 +137,8 @@ impl<M: RawStateMachine> Manager<M> {
         let own = self.replicas.directory.identity(group).map(|own| own.directory_id);
         // An empty replica has no cluster, so the departure may be that of an earlier one.
         let is_unwanted = self.replicas.is_empty(group)
-            && (departure.is_deletion() || own.is_some() && departure.directory_id == own)
-            && !self.inquiries.was_called(self.now, group);
+            && (departure.is_deletion() || (own.is_some() && departure.directory_id == own))
+            && !self.inquiries.was_contacted(self.now, group);
         if self.replicas.is_covered(group, &departure) || is_unwanted {
             self.jobs.add(group, Job::Discard(departure));
         } else {

@@ -29,7 +29,7 @@ use self::outbox::Outbox;
 use self::peers::{Failure, Peers, Reason};
 pub(crate) use self::peers::{PeerStatus, TICK};
 use self::signals::Signals;
-pub(crate) use self::signals::{Call, Signal};
+pub(crate) use self::signals::{Contact, Signal};
 use crate::departure::Notice;
 use crate::error::Error;
 use crate::runtime::defer_wakeups;
@@ -223,8 +223,8 @@ impl Endpoint {
             // Closing the connection would make all other groups lose messages.
             Err(error) => return tracing::debug!(group, %error, "cannot decode a message"),
         };
-        if let Some(call) = Call::find(self.id, message.contents()) {
-            self.signals.lock().push(group, Signal::Call(call));
+        if let Some(contact) = Contact::from_message(self.id, message.contents()) {
+            self.signals.lock().push(group, Signal::Contact(contact));
         }
         match self.inboxes.read().get(&group) {
             Some(Route { inbox: Some(inbox), may_create: true }) => inbox.deliver(message),

@@ -16,19 +16,19 @@ const MESSAGE_LIFETIME: Duration = Duration::from_secs(3);
 const ITEMS_MAX: usize = 100_000;
 
 pub(crate) enum Signal {
-    Call(Call),
+    Contact(Contact),
     Notice(Notice),
 }
 
 /// A ping or a join request that names this host as a member.
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct Contact {
     /// The sender's cluster, which a new group does not have yet.
     pub(crate) cluster: Option<u64>,
     /// The directory that the sender expects here, or zero.
     pub(crate) directory_id: u64,
     pub(crate) source: String,
-    /// Whether the sender's members are up to date. A lagging replica may have old ones.
+    /// Whether this host may open the group in response. A lagging sender may have old members.
     pub(crate) is_invitation: bool,
 }
 
@@ -75,8 +75,8 @@ impl Signals {
     }
 }
 
-impl Call {
-    pub(super) fn find(host: u64, message: &Message) -> Option<Self> {
+impl Contact {
+    pub(super) fn from_message(host: u64, message: &Message) -> Option<Self> {
         let (source, is_invitation) = match &message.body {
             Body::Ping(ping) if message.to.replica.0 == host => (&ping.source, ping.is_caught_up),
             Body::Join(join) if join.initial_members.iter().any(|member| member.id.0 == host) => {
