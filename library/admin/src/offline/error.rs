@@ -124,6 +124,9 @@ pub enum Cause {
          binary"
     )]
     NeedsStager,
+    /// The system clock cannot supply a term above those of the old cluster.
+    #[error("the system clock is before 2026; set it, because it determines the first term")]
+    UnsetClock,
     /// Synced data in the directory is missing or corrupt.
     #[error("{0}")]
     Corrupt(String),

@@ -23,7 +23,7 @@ use littleraft_core::{
 use littleraft_wal::{Disk, RealDisk, SnapshotStore};
 
 use super::error::{Cause, Error};
-use super::fencing::first_term;
+use super::fencing::{check_clock, first_term};
 use super::log::read_log;
 
 /// The options for [`recover_cluster`], which also confirm that the operator accepts data loss.
@@ -190,7 +190,7 @@ pub fn check_recovery(dir: impl AsRef<Path>, recovery: &Recovery) -> Result<Surv
 /// running, has an empty or corrupt log, is not a member, or is already the only voter. It also
 /// fails if the replica could not start afterward, for example because its snapshots are corrupt.
 pub fn recover_cluster(dir: impl AsRef<Path>, recovery: &Recovery) -> Result<Recovered, Error> {
-    recover_cluster_in(RecoveryEnv::real(), dir.as_ref(), recovery)
+    recover_cluster_in(RecoveryEnv::for_new_cluster()?, dir.as_ref(), recovery)
 }
 
 /// The disk, clock and randomness for a recovery or a restore. The simulator supplies its own.
@@ -206,8 +206,15 @@ pub struct RecoveryEnv {
 littleraft_core::impl_debug!(RecoveryEnv { wall, random });
 
 impl RecoveryEnv {
-    pub(crate) fn real() -> Self {
+    fn real() -> Self {
         Self { disk: Arc::new(RealDisk), wall: RealHost.now().wall, random: RealHost.random() }
+    }
+
+    /// Returns the real environment, if it can start a new cluster.
+    pub(crate) fn for_new_cluster() -> Result<Self, Error> {
+        let env = Self::real();
+        check_clock(env.wall)?;
+        Ok(env)
     }
 }
 

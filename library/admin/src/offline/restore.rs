@@ -198,7 +198,7 @@ impl Restoration {
 ///
 /// Fails if the replica is not a member, the directory already exists, or an I/O error occurs.
 pub fn restore_cluster(dir: impl AsRef<Path>, restoration: &Restoration) -> Result<u64, Error> {
-    restore_cluster_in(&RecoveryEnv::real(), dir.as_ref(), restoration)
+    restore_cluster_in(&RecoveryEnv::for_new_cluster()?, dir.as_ref(), restoration)
 }
 
 /// Like [`restore_cluster`], but with a custom environment.
@@ -224,7 +224,7 @@ pub(crate) fn restore_view(
 ) -> Result<u64, Error> {
     let sessions = restoration.sessions().to_bytes();
     let mut snapshot = FullSnapshot { sessions, view };
-    let env = RecoveryEnv::real();
+    let env = RecoveryEnv::for_new_cluster()?;
     let mut storage = create_storage(&env, dir, restoration)?;
     let base = restoration.base();
     if let Some(stager) = stager {
