@@ -40,7 +40,7 @@ pub fn shrink_error_status(error: &ShrinkError) -> Status {
 
 /// Returns the status for a request that was not proposed because there is no known leader.
 pub fn no_leader() -> Status {
-    Status::unavailable("etcdserver: no leader")
+    Status::unavailable(littleraft_api::NO_LEADER)
 }
 
 /// Returns the status for a request that has had no effect, and that the client may retry.

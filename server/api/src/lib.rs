@@ -50,6 +50,9 @@ pub const ETCD_VERSION: &str = "3.7.0";
 /// and can be retried on another member.
 pub const NO_DATA: &str = "etcdserver: this member is a witness and has no data";
 
+/// The error of a member without a leader. The request was not applied, and can be retried.
+pub const NO_LEADER: &str = "etcdserver: no leader";
+
 /// The descriptors of all messages and services, parsed on first use.
 pub static SCHEMA: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let text = include_str!("generated/descriptors.json");

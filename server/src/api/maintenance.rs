@@ -217,7 +217,7 @@ pub(super) fn common_status(
 ) -> StatusResponse {
     let mut errors = Vec::new();
     if status.leader.is_none() {
-        errors.push("etcdserver: no leader".to_owned());
+        errors.push(littleraft_api::NO_LEADER.to_owned());
     }
     StatusResponse {
         header: Some(header),

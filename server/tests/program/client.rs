@@ -69,17 +69,41 @@ fn only_timed_out_writes_have_unknown_outcome() {
     assert!(put.contains("the outcome is unknown"), "{put}");
 }
 
-/// A server that is starting or shutting down may accept a connection and then close it.
-#[test]
-fn read_fails_over_when_connection_breaks() {
-    let breaks = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = breaks.local_addr().expect("listener should have an address");
+/// Returns the address of a server that accepts each connection and then closes it, as one that is
+/// starting or shutting down may do.
+fn closing_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = listener.local_addr().expect("listener should have an address");
     std::thread::spawn(move || {
-        for mut client in breaks.incoming().flatten() {
+        for mut client in listener.incoming().flatten() {
             // Ignore errors, because the connection is closed either way.
             drop(client.read_exact(&mut [0; 100]));
         }
     });
+    address.to_string()
+}
+
+#[test]
+fn write_has_unknown_outcome_when_connection_breaks() {
+    let address = closing_server();
+    for write in [&["put", "key", "x"][..], &["lease", "revoke", "1"]] {
+        let logged = text(&ctl(&[&["--endpoints", &address], write].concat()).stderr);
+        assert!(logged.trim_end().ends_with("the outcome is unknown"), "{logged}");
+    }
+}
+
+#[test]
+fn write_is_not_sent_if_authentication_times_out() {
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = silent.local_addr().expect("listener should have an address").to_string();
+    let flags = ["--endpoints", &address, "--command-timeout=200ms", "--user=name:password"];
+    let logged = text(&ctl(&[&flags[..], &["put", "key", "x"]].concat()).stderr);
+    assert!(logged.contains("no endpoint can serve the request"), "{logged}");
+}
+
+#[test]
+fn read_fails_over_when_connection_breaks() {
+    let address = closing_server();
     let server = Server::single();
     retry(&server.client_url, &["put", "key", "value"]);
     let both = format!("{address},{}", server.client_url);

@@ -24,10 +24,10 @@ pub fn receive_backup<E: From<ClientError>>(
             let chunks = client.snapshot(SnapshotRequest {}).await;
             chunks.map(Response::into_inner)
         };
-        let mut chunks = endpoints.first(Kind::Read, send_request).await?;
+        let mut chunks = endpoints.send_with_failover(Kind::Read, send_request).await?;
         let bar = progress::bytes("saving", 0);
         loop {
-            let chunk = endpoints.timed(Kind::Read, chunks.message()).await;
+            let chunk = endpoints.with_timeout(chunks.message()).await;
             let Some(chunk) = chunk.map_err(ClientError::from)? else {
                 return Ok(());
             };

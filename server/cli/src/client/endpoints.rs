@@ -1,11 +1,10 @@
 //! Endpoint selection and failover.
 
 use std::error::Error;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft_api::NO_DATA;
+use littleraft_api::{NO_DATA, NO_LEADER};
 use littleraft_input::split_list;
 use tokio_rustls::rustls::ClientConfig;
 use tonic::transport::{Channel, Endpoint};
@@ -13,9 +12,6 @@ use tonic::{Code, Request, Status};
 
 use super::credentials::{AuthenticatedChannel, Credential, authenticated_channel};
 use super::{ClientError, Connection, tls, tls_hint};
-
-/// The status message for a write that timed out.
-pub const WRITE_TIMED_OUT: &str = "request timed out; the outcome is unknown";
 
 /// The backoff before retrying all endpoints.
 pub const BACKOFF: Duration = Duration::from_millis(500);
@@ -87,7 +83,7 @@ impl Endpoints {
     }
 
     /// Tries each endpoint in turn and returns the first response.
-    pub async fn first<T, F>(
+    pub async fn send_with_failover<T, F>(
         &self,
         kind: Kind,
         send_request: impl Fn(AuthenticatedChannel) -> F,
@@ -98,15 +94,23 @@ impl Endpoints {
         let mut failures = Vec::new();
         let mut has_response = false;
         for (name, endpoint) in &self.endpoints {
-            match self.connect(endpoint).await {
-                Err(error) => failures.push(format!("{name}: {}", root_cause(&error))),
-                Ok(channel) => match self.timed(kind, self.send(channel, &send_request)).await {
-                    Err(status) if may_fail_over(kind, &status) => {
-                        has_response |= !is_transport_error(&status);
-                        failures.push(format!("{name}: {}", error_message(&status)));
-                    }
-                    result => return Ok(result?),
-                },
+            let channel = match self.connect(endpoint).await {
+                Ok(channel) => channel,
+                Err(error) => {
+                    failures.push(format!("{name}: {}", root_cause(&error)));
+                    continue;
+                }
+            };
+            match self.send(kind, channel, &send_request).await {
+                Ok(response) => return Ok(response),
+                Err((kind, status)) if may_fail_over(kind, &status) => {
+                    has_response |= !is_transport_error(&status);
+                    failures.push(format!("{name}: {}", error_message(endpoint, &status)));
+                }
+                Err((Kind::Write, status)) if has_unknown_outcome(&status) => {
+                    return Err(ClientError::UnknownOutcome(error_message(endpoint, &status), ""));
+                }
+                Err((_, status)) => return Err(status.into()),
             }
         }
         let failures = failures.join("; ");
@@ -117,30 +121,21 @@ impl Endpoints {
         })
     }
 
-    /// Connects to the first reachable endpoint and returns a reusable channel.
-    pub async fn connect_to_any(&self) -> Result<AuthenticatedChannel, ClientError> {
-        let mut failures = Vec::new();
-        for (name, endpoint) in &self.endpoints {
-            match self.connect(endpoint).await {
-                Ok(channel) => {
-                    return Ok(authenticated_channel(channel, self.credential.as_ref()).await?);
-                }
-                Err(error) => failures.push(format!("{name}: {}", root_cause(&error))),
-            }
-        }
-        Err(ClientError::Unreachable(failures.join("; ")))
-    }
-
-    /// Authenticates on `channel`, then sends the request.
+    /// Authenticates on `channel`, then sends the request. An error has the kind of the step that
+    /// failed, because a failed authentication is as safe to retry as a read.
     async fn send<T, F>(
         &self,
+        kind: Kind,
         channel: Channel,
         send_request: impl Fn(AuthenticatedChannel) -> F,
-    ) -> Result<T, Status>
+    ) -> Result<T, (Kind, Status)>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        send_request(authenticated_channel(channel, self.credential.as_ref()).await?).await
+        let authenticate = authenticated_channel(channel, self.credential.as_ref());
+        let channel =
+            self.with_timeout(authenticate).await.map_err(|status| (Kind::Read, status))?;
+        self.with_timeout(send_request(channel)).await.map_err(|status| (kind, status))
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
@@ -158,7 +153,7 @@ impl Endpoints {
     }
 
     /// Sends a read request to every endpoint.
-    pub async fn each<T, F>(
+    pub async fn send_to_all<T, F>(
         &self,
         send_request: impl Fn(AuthenticatedChannel) -> F,
     ) -> Vec<(String, Result<T, String>)>
@@ -170,9 +165,9 @@ impl Endpoints {
             let result = match self.connect(endpoint).await {
                 Err(error) => Err(root_cause(&error)),
                 Ok(channel) => self
-                    .timed(Kind::Read, self.send(channel, &send_request))
+                    .send(Kind::Read, channel, &send_request)
                     .await
-                    .map_err(|status| error_message(&status)),
+                    .map_err(|(_, status)| error_message(endpoint, &status)),
             };
             results.push((name.clone(), result));
         }
@@ -180,18 +175,12 @@ impl Endpoints {
     }
 
     /// Awaits `send_request`, subject to the command timeout.
-    pub async fn timed<T>(
+    pub async fn with_timeout<T>(
         &self,
-        kind: Kind,
         send_request: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         let result = tokio::time::timeout(self.command_timeout, send_request).await;
-        result.unwrap_or_else(|_| {
-            Err(Status::deadline_exceeded(match kind {
-                Kind::Read => "request timed out",
-                Kind::Write => WRITE_TIMED_OUT,
-            }))
-        })
+        result.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out")))
     }
 }
 
@@ -207,9 +196,16 @@ fn may_fail_over(kind: Kind, status: &Status) -> bool {
         }
         Kind::Write => {
             let text = status.message();
-            text == "etcdserver: no leader" || text.starts_with(NO_DATA)
+            text == NO_LEADER || text.starts_with(NO_DATA)
         }
     }
+}
+
+/// Returns `true` if a write that has failed with `status` may have been applied.
+fn has_unknown_outcome(status: &Status) -> bool {
+    is_transport_error(status)
+        || status.code() == Code::DeadlineExceeded
+        || status.message() == "etcdserver: request timed out"
 }
 
 /// Returns `true` if `status` is a transport error rather than a response from the server.
@@ -222,13 +218,10 @@ pub fn is_unavailable(status: &Status) -> bool {
     status.code() == Code::Unavailable || is_transport_error(status)
 }
 
-fn error_message(status: &Status) -> String {
+fn error_message(endpoint: &Endpoint, status: &Status) -> String {
     if is_transport_error(status) {
-        format!(
-            "the endpoint is not serving client requests: {}{}",
-            root_cause(status),
-            tls_hint(status)
-        )
+        let hint = if is_tls(endpoint) { "" } else { tls_hint(status) };
+        format!("the endpoint is not serving client requests: {}{hint}", root_cause(status))
     } else {
         status.message().to_owned()
     }

@@ -22,7 +22,7 @@ macro_rules! send_request {
                 response.map(tonic::Response::into_inner)
             }
         };
-        $endpoints.first($kind, send).await
+        $endpoints.send_with_failover($kind, send).await
     }};
 }
 pub(super) use send_request;
@@ -47,7 +47,7 @@ pub async fn get(
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.range(request).await.map(Response::into_inner) }
     };
-    endpoints.first(Kind::Read, send_request).await
+    endpoints.send_with_failover(Kind::Read, send_request).await
 }
 
 pub async fn del(
@@ -60,7 +60,7 @@ pub async fn del(
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.delete_range(request).await.map(Response::into_inner) }
     };
-    printer.del(&endpoints.first(Kind::Write, send_request).await?)
+    printer.del(&endpoints.send_with_failover(Kind::Write, send_request).await?)
 }
 
 pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
@@ -68,7 +68,7 @@ pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), 
         let response = MaintenanceClient::new(channel).status(StatusRequest {}).await;
         response.map(Response::into_inner)
     };
-    let (responses, outcome) = partition_results(endpoints.each(send_request).await);
+    let (responses, outcome) = partition_results(endpoints.send_to_all(send_request).await);
     printer.status(&responses)?;
     outcome
 }

@@ -62,7 +62,7 @@ async fn health(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), Clie
         KvClient::new(channel).range(request).await?;
         Ok(started_at.elapsed())
     };
-    let (healthy, outcome) = partition_results(endpoints.each(send_request).await);
+    let (healthy, outcome) = partition_results(endpoints.send_to_all(send_request).await);
     printer.health(&healthy)?;
     outcome
 }
@@ -77,7 +77,7 @@ async fn hashes(
         let response = MaintenanceClient::new(channel).hash_kv(request).await;
         response.map(Response::into_inner)
     };
-    let (hashes, outcome) = partition_results(endpoints.each(send_request).await);
+    let (hashes, outcome) = partition_results(endpoints.send_to_all(send_request).await);
     printer.hashes(&hashes)?;
     outcome
 }
@@ -97,7 +97,7 @@ pub async fn alarm(
         let response = MaintenanceClient::new(channel).alarm(request).await;
         response.map(|response| response.into_inner().alarms)
     };
-    let (alarms, outcome) = partition_results(endpoints.each(send_request).await);
+    let (alarms, outcome) = partition_results(endpoints.send_to_all(send_request).await);
     let alarms: Vec<_> = alarms.into_iter().flat_map(|(_, alarms)| alarms).collect();
     printer.alarms(&alarms)?;
     outcome
@@ -109,7 +109,7 @@ pub async fn defrag(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), 
         client.defragment(DefragmentRequest {}).await
     };
     let spinner = progress::busy("defragmenting");
-    let (defragmented, outcome) = partition_results(endpoints.each(send_request).await);
+    let (defragmented, outcome) = partition_results(endpoints.send_to_all(send_request).await);
     drop(spinner);
     for (endpoint, _) in defragmented {
         printer.defragmented(&endpoint)?;

@@ -20,7 +20,12 @@ pub async fn member(
 ) -> Result<(), ClientError> {
     let arguments = command.arguments();
     let changed = change(endpoints, command, printer).await;
-    changed.map_err(|error| error.with_arguments(arguments))
+    changed.map_err(|error| match error {
+        ClientError::UnknownOutcome(cause, _) => {
+            ClientError::UnknownOutcome(cause, "; check with `member list`")
+        }
+        _ => error.with_arguments(arguments),
+    })
 }
 
 async fn change(
@@ -100,7 +105,7 @@ async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
     let member_id =
         |response: &StatusResponse| response.header.as_ref().map_or(0, |header| header.member_id);
     let mut failures = Vec::new();
-    for (endpoint, response) in endpoints.each(send_request).await {
+    for (endpoint, response) in endpoints.send_to_all(send_request).await {
         match response {
             Ok(response) if response.leader != 0 && member_id(&response) == response.leader => {
                 return Ok((endpoint, response.leader));

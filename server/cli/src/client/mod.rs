@@ -56,6 +56,9 @@ pub enum ClientError {
     /// The request must be sent to the leader, which is not among the endpoints.
     #[error("no leader endpoint given at --endpoints: {0}; run `status` to find the leader")]
     NoLeaderEndpoint(String),
+    /// A write may or may not have been applied. The fields are the cause, and a hint.
+    #[error("{0}; the outcome is unknown{1}")]
+    UnknownOutcome(String, &'static str),
     /// The server rejected the request.
     #[error("{}{}", .0.message(), tls_hint(.0))]
     Rejected(#[from] tonic::Status),
@@ -108,14 +111,9 @@ fn tls_hint(status: &tonic::Status) -> &'static str {
     }
 }
 
-const UNKNOWN_OUTCOME_HINT: &str = "; the outcome is unknown; check with `member list`";
-
 /// Returns a hint to append to an etcd error message, or an empty string.
 fn hint_for(status: &tonic::Status) -> &'static str {
     match status.message() {
-        _ if endpoints::is_transport_error(status) => UNKNOWN_OUTCOME_HINT,
-        "etcdserver: request timed out" => UNKNOWN_OUTCOME_HINT,
-        endpoints::WRITE_TIMED_OUT => "; check with `member list`",
         "etcdserver: requested lease not found" => "; run `lease list` to see the IDs",
         "etcdserver: member not found" => "; run `member list` to see the IDs",
         "etcdserver: given member URLs are invalid" => {

@@ -68,22 +68,26 @@ impl Renewal {
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, ClientError> {
         let id = self.id;
         if let Some(channel) = &self.channel {
-            let renewed = renew(channel.clone(), id);
-            if let Ok(response) = self.endpoints.timed(Kind::Read, renewed).await {
+            let renewed = send_keep_alive(channel.clone(), id);
+            if let Ok(response) = self.endpoints.with_timeout(renewed).await {
                 return Ok(response);
             }
             // Ignore the error and fall back to trying all endpoints.
         }
         let send_request = |channel: AuthenticatedChannel| async move {
-            Ok((renew(channel.clone(), id).await?, channel))
+            Ok((send_keep_alive(channel.clone(), id).await?, channel))
         };
-        let (response, channel) = self.endpoints.first(Kind::Read, send_request).await?;
+        let (response, channel) =
+            self.endpoints.send_with_failover(Kind::Read, send_request).await?;
         self.channel = Some(channel);
         Ok(response)
     }
 }
 
-async fn renew(channel: AuthenticatedChannel, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+async fn send_keep_alive(
+    channel: AuthenticatedChannel,
+    id: i64,
+) -> Result<LeaseKeepAliveResponse, Status> {
     let request = tokio_stream::once(LeaseKeepAliveRequest { id });
     let responses = LeaseClient::new(channel).lease_keep_alive(request).await?;
     let response = responses.into_inner().message().await?;

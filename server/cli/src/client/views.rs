@@ -6,7 +6,7 @@ use littleraft_api::group::views_client::ViewsClient;
 use littleraft_api::group::{View, WatchViewsRequest};
 use tonic::Streaming;
 
-use super::endpoints::Endpoints;
+use super::endpoints::{Endpoints, Kind};
 use super::{ClientError, Connection};
 
 /// The timeout for connecting to the member.
@@ -20,7 +20,7 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Returns an error if no endpoint is reachable, or the member rejects the request.
 pub async fn watch_views(connection: &Connection) -> Result<Streaming<View>, ClientError> {
     let endpoints = Endpoints::new(connection)?.with_timeout_cap(TIMEOUT);
-    let channel = endpoints.connect_to_any().await?;
+    let channel = endpoints.send_with_failover(Kind::Read, async |channel| Ok(channel)).await?;
     let mut views = ViewsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     Ok(views.watch(WatchViewsRequest {}).await?.into_inner())
 }

@@ -151,7 +151,7 @@ impl Session<'_> {
         let mut has_warned = false;
         loop {
             let send_request = |channel| open(channel, requests.clone());
-            match self.endpoints.first(Kind::Read, send_request).await {
+            match self.endpoints.send_with_failover(Kind::Read, send_request).await {
                 Err(error @ (ClientError::Unreachable(_) | ClientError::Unavailable(_))) => {
                     if !has_warned {
                         eprintln!("little-raft: {error}; retrying");

@@ -160,7 +160,7 @@ impl Client {
 fn is_definite(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted
         || status.message().starts_with(NO_DATA)
-        || matches!(status.message(), "etcdserver: no leader" | "etcdserver: leader changed")
+        || matches!(status.message(), littleraft_api::NO_LEADER | "etcdserver: leader changed")
 }
 
 fn never_connected(status: &Status) -> bool {
