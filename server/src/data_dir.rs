@@ -141,9 +141,14 @@ pub(crate) fn private_options() -> OpenOptions {
 /// Creates an empty file with owner-only permissions. An existing file is removed first, because it
 /// may be readable by other users.
 pub(crate) fn create_private_file(path: &Path) -> io::Result<File> {
+    remove_if_exists(path)?;
+    private_options().create_new(true).open(path)
+}
+
+pub(crate) fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => private_options().create_new(true).open(path),
+        _ => Ok(()),
     }
 }
 

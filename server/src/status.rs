@@ -3,7 +3,7 @@
 use littleraft::error::{ChangeError, ChangeErrorKind, MembersError, Unavailable};
 use tonic::{Code, Status};
 
-use crate::store::{AuthRejection, Rejection, ShrinkError};
+use crate::store::{AuthRejection, DefragmentError, Rejection};
 
 /// Returns the status for a rejected request.
 pub fn rejected(rejection: Rejection) -> Status {
@@ -30,10 +30,10 @@ pub fn rejected(rejection: Rejection) -> Status {
 }
 
 /// Returns the status for a failed defragmentation.
-pub fn shrink_error_status(error: &ShrinkError) -> Status {
+pub fn defragment_error_status(error: &DefragmentError) -> Status {
     let code = match error {
-        ShrinkError::NoRoom => Code::ResourceExhausted,
-        ShrinkError::Store(_) => Code::Internal,
+        DefragmentError::NoRoom => Code::ResourceExhausted,
+        DefragmentError::Store(_) => Code::Internal,
     };
     Status::new(code, format!("etcdserver: {error}"))
 }

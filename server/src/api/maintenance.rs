@@ -91,9 +91,9 @@ impl Maintenance for Api {
         if !self.reader.wait_cleaned(self.reader.compacted()).await {
             return Err(status::stopped());
         }
-        match self.reader.shrink().await {
+        match self.reader.defragment().await {
             Some(Ok(())) => Ok(Response::new(DefragmentResponse::default())),
-            Some(Err(error)) => Err(status::shrink_error_status(&error)),
+            Some(Err(error)) => Err(status::defragment_error_status(&error)),
             None => Err(status::stopped()),
         }
     }

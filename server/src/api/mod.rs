@@ -1,5 +1,6 @@
 //! The etcd v3 API, served over gRPC and HTTP on the same port.
 
+mod add_witness;
 mod admission;
 mod auth;
 mod backup;
@@ -33,7 +34,6 @@ pub mod views;
 mod wait_queue;
 mod watch;
 pub mod witness;
-mod witnesses;
 mod writes;
 
 use std::collections::BTreeMap;

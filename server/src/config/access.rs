@@ -1,6 +1,6 @@
 //! Flags that restrict client access.
 
-use clap::{ArgAction, Args};
+use clap::Args;
 
 use super::split_list;
 
@@ -16,14 +16,7 @@ pub struct AccessArgs {
     #[arg(long)]
     pub host_whitelist: Option<String>,
     /// Enable the JSON gateway at /v3/.
-    #[arg(
-        long,
-        default_value_t = true,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true,
-        action = ArgAction::Set
-    )]
+    #[arg(long, default_value_t = true)]
     pub enable_grpc_gateway: bool,
     /// Maximum number of concurrent streams per connection; 0 or a value above 10000 means 10000.
     #[arg(long, default_value_t = 0)]

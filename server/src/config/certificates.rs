@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{ArgAction, Args};
+use clap::Args;
 
 use super::{AllowedNames, ConfigError};
 
@@ -20,14 +20,7 @@ pub struct ClientCertificateArgs {
     pub trusted_ca_file: Option<PathBuf>,
     /// Use the common name in a client certificate as the user name if the client sends no token.
     /// Requires --trusted-ca-file.
-    #[arg(
-        long,
-        default_value_t = false,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true,
-        action = ArgAction::Set
-    )]
+    #[arg(long, default_value_t = false)]
     pub client_cert_auth: bool,
     /// Comma-separated common names; a client certificate must have one of them.
     #[arg(long, requires = "trusted_ca_file", conflicts_with = "client_cert_allowed_hostname")]
@@ -41,14 +34,7 @@ pub struct ClientCertificateArgs {
     #[arg(long, requires = "trusted_ca_file")]
     pub client_crl_file: Option<PathBuf>,
     /// Generate a self-signed certificate in the data directory if --cert-file is not set.
-    #[arg(
-        long,
-        default_value_t = false,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true,
-        action = ArgAction::Set
-    )]
+    #[arg(long, default_value_t = false)]
     pub auto_tls: bool,
 }
 

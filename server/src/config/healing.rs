@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use littleraft::error::StartError;
 use littleraft::membership::Member;
 use littleraft_admin::offline::former_member;
@@ -13,14 +13,7 @@ use littleraft_cli::times::seconds;
 #[derive(Args, Clone, Debug)]
 pub struct RepairArgs {
     /// Automatically restore corrupt or lost data from the other members.
-    #[arg(
-        long,
-        default_value_t = true,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true,
-        action = ArgAction::Set
-    )]
+    #[arg(long, default_value_t = true)]
     pub self_healing: bool,
     /// Maximum number of repairs per day. If more corruption is detected after this limit is
     /// reached, the server stops.

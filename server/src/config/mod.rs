@@ -161,8 +161,7 @@ pub struct ServeArgs {
     #[arg(long, default_value = "0", help_heading = "Storage")]
     pub auto_compaction_retention: String,
     /// Checkpoint the remaining TTL of leases, so that they expire despite leader changes.
-    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true")]
-    #[arg(require_equals = true, action = clap::ArgAction::Set, help_heading = "Storage")]
+    #[arg(long, default_value_t = false, help_heading = "Storage")]
     pub experimental_enable_lease_checkpoint: bool,
     /// Seconds between the checkpoints of a lease, if they are enabled.
     #[arg(

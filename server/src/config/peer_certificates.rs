@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use littleraft::config::Tls;
 use littleraft_cli::trust::{Condition, provider_with};
 
@@ -42,14 +42,7 @@ pub struct PeerCertificateArgs {
     pub peer_crl_file: Option<PathBuf>,
     /// Encrypt https:// peer traffic without authenticating peers if --peer-cert-file is not set.
     /// Cannot be combined with --peer-trusted-ca-file.
-    #[arg(
-        long,
-        default_value_t = false,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true,
-        action = ArgAction::Set
-    )]
+    #[arg(long, default_value_t = false)]
     pub peer_auto_tls: bool,
 }
 

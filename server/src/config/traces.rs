@@ -1,6 +1,6 @@
 //! etcd's flags for OpenTelemetry tracing.
 
-use clap::{ArgAction, Args, value_parser};
+use clap::{Args, value_parser};
 use tonic::transport::Uri;
 
 /// The sampling rate is expressed per million requests.
@@ -11,14 +11,7 @@ const MILLION: u32 = 1_000_000;
 #[derive(Args, Clone, Debug)]
 pub struct TraceArgs {
     /// Export request traces to an OpenTelemetry collector.
-    #[arg(
-        long,
-        default_value_t = false,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true,
-        action = ArgAction::Set
-    )]
+    #[arg(long, default_value_t = false)]
     enable_distributed_tracing: bool,
     /// Host and port of the collector (OTLP over gRPC, without TLS).
     #[arg(long, default_value = "localhost:4317", value_parser = collector)]
@@ -39,13 +32,7 @@ pub struct TraceArgs {
     distributed_tracing_sampling_rate: u32,
     // The etcd 3.5 names are separate flags, because a clap alias would apply only to the command
     // line and not to environment variables or the configuration file.
-    #[arg(
-        long,
-        hide = true,
-        default_missing_value = "true",
-        num_args = 0..=1,
-        require_equals = true
-    )]
+    #[arg(long, hide = true)]
     experimental_enable_distributed_tracing: Option<bool>,
     #[arg(long, hide = true, value_parser = collector)]
     experimental_distributed_tracing_address: Option<Uri>,
@@ -106,6 +93,7 @@ mod tests {
 
     fn config(line: &str) -> Result<Option<(String, String, Option<String>, f64)>, clap::Error> {
         let serve = TraceArgs::augment_args(Command::new("serve").no_binary_name(true));
+        let serve = serve.mut_args(crate::config::go_flags::with_go_boolean);
         let matches = serve.try_get_matches_from(line.split_whitespace())?;
         let config = TraceArgs::from_arg_matches(&matches)?.config();
         Ok(config.map(|config| {

@@ -159,7 +159,7 @@ fn remedy(error: &redb::Error) -> &'static str {
 /// An error from defragmenting the file. The store continues with the existing file.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum ShrinkError {
+pub enum DefragmentError {
     /// There is not enough disk space for the new file.
     #[error("not enough disk space to defragment the store; free up space and try again")]
     NoRoom,

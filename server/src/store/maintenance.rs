@@ -9,8 +9,8 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Shared;
 use super::checkpoint::Checkpoint;
+use super::defragment::{DefragmentReply, Defragmenter};
 use super::error::StoreError;
-use super::shrink::{Defragmenter, ShrinkReply};
 use super::space::{SPACE_BYTES_MIN, SPACE_FACTOR};
 
 /// New records are flushed after this interval, or sooner once they reach `FLUSH_BYTES`.
@@ -52,7 +52,7 @@ struct PendingWork {
     /// Whether the next round must start immediately.
     urgent: bool,
     /// Pending defragmentation requests.
-    shrink: Vec<ShrinkReply>,
+    defragment: Vec<DefragmentReply>,
     stop: bool,
     rounds: u64,
     /// Whether the thread has exited.
@@ -88,10 +88,10 @@ impl Signal {
     }
 
     /// Requests an immediate defragmentation. Drops `reply` if the thread has exited.
-    pub fn shrink(&self, reply: ShrinkReply) {
+    pub fn defragment(&self, reply: DefragmentReply) {
         let mut pending = self.pending.lock();
         if !pending.has_exited {
-            pending.shrink.push(reply);
+            pending.defragment.push(reply);
             pending.dirty = true;
             pending.urgent = true;
             self.changed.notify_all();
@@ -99,8 +99,8 @@ impl Signal {
     }
 
     /// Takes the pending defragmentation requests.
-    pub fn take_shrink_requests(&self) -> Vec<ShrinkReply> {
-        mem::take(&mut self.pending.lock().shrink)
+    pub fn take_defragment_requests(&self) -> Vec<DefragmentReply> {
+        mem::take(&mut self.pending.lock().defragment)
     }
 
     fn finish_round(&self) {
@@ -111,7 +111,7 @@ impl Signal {
     fn mark_exited(&self) {
         let mut pending = self.pending.lock();
         pending.has_exited = true;
-        pending.shrink.clear();
+        pending.defragment.clear();
         self.changed.notify_all();
     }
 }
@@ -297,8 +297,8 @@ mod tests {
         let signal = Signal::default();
         std::thread::scope(|scope| {
             let mut pending = signal.pending.lock();
-            scope.spawn(|| signal.shrink(tokio::sync::oneshot::channel().0));
-            while pending.shrink.is_empty() {
+            scope.spawn(|| signal.defragment(tokio::sync::oneshot::channel().0));
+            while pending.defragment.is_empty() {
                 let waited = signal.changed.wait_for(&mut pending, Duration::from_secs(60));
                 assert!(!waited.timed_out(), "the request should wake the thread");
             }

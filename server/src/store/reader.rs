@@ -8,7 +8,7 @@ use littleraft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResp
 use tokio::sync::oneshot;
 
 use super::budget::{Budget, LIMITS};
-use super::error::{Rejection, ShrinkError, StoreError};
+use super::error::{DefragmentError, Rejection, StoreError};
 use super::index::KeyRange;
 use super::lookup::{LazyView, RequestView, header};
 use super::range::{Horizon, RangeResult, Selection};
@@ -210,9 +210,9 @@ impl Reader {
 
     /// Defragments the file without blocking reads or writes. Returns `None` if the store is
     /// closed.
-    pub async fn shrink(&self) -> Option<Result<(), ShrinkError>> {
+    pub async fn defragment(&self) -> Option<Result<(), DefragmentError>> {
         let (sender, receiver) = oneshot::channel();
-        self.shared.signal.shrink(sender);
+        self.shared.signal.defragment(sender);
         receiver.await.ok()
     }
 }

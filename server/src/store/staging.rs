@@ -21,12 +21,13 @@ use std::path::{Path, PathBuf};
 use littleraft::raw::{LogId, Stager};
 use parking_lot::Mutex;
 
+use super::defragment::COPY_FREE_BYTES_MIN;
 use super::disk::Disk;
 use super::error::StoreError;
-use super::shrink::{FREE_BYTES_MIN, remove};
 use super::snapshot::{SnapshotReader, fill};
 use super::state::State;
 use crate::data_dir;
+use crate::data_dir::remove_if_exists;
 
 /// The name prefix of received files. A real snapshot never starts with these bytes.
 pub(super) const RECEIVED: &str = "received";
@@ -64,7 +65,7 @@ impl Staging {
     pub(super) fn next_to(store: &Path) -> io::Result<Self> {
         let dir = store.with_file_name(".");
         // If removal fails, receiving the next snapshot also fails and reports the error.
-        drop(remove(&dir.join(ARRIVING)));
+        drop(remove_if_exists(&dir.join(ARRIVING)));
         let mut received = Vec::new();
         for file in fs::read_dir(&dir)? {
             if let Ok(name) = file?.file_name().into_string()
@@ -90,7 +91,7 @@ impl Staging {
         match found.loaded.map_or_else(|| load(&path), Ok) {
             Ok((disk, state)) => Ok(NewFile { path, disk, state }),
             Err(corruption @ StoreError::Corrupt { .. }) => {
-                remove(&path)?;
+                remove_if_exists(&path)?;
                 Err(missing(corruption.to_string()))
             }
             Err(error) => Err(error.into()),
@@ -105,7 +106,7 @@ impl Staging {
     fn remove_if(&self, is_obsolete: impl Fn(&ReceivedSnapshot) -> bool) {
         for old in self.received.lock().extract_if(.., |file| is_obsolete(file)) {
             // On failure, removal is retried after the next start.
-            drop(remove(&self.dir.join(old.name)));
+            drop(remove_if_exists(&self.dir.join(old.name)));
         }
     }
 }
@@ -116,8 +117,9 @@ impl Stager for Staging {
         // needed, it was installed during startup, so the remaining files only waste space.
         self.remove_if(|file| file.loaded.is_none());
         let arriving = self.dir.join(ARRIVING);
-        remove(&arriving)?;
-        let loaded = write(&arriving, snapshot).inspect_err(|_| drop(remove(&arriving)))?;
+        remove_if_exists(&arriving)?;
+        let loaded =
+            write(&arriving, snapshot).inspect_err(|_| drop(remove_if_exists(&arriving)))?;
         // The name must be unique, because the same snapshot may arrive again while this file is
         // being installed.
         let number = getrandom::u64().map_err(io::Error::other)?;
@@ -138,7 +140,7 @@ fn write(path: &Path, snapshot: &mut dyn Read) -> io::Result<(Disk, State)> {
     let checkpoint = reader.checkpoint().clone();
     let disk = Disk::open(path)?;
     let state = fill(checkpoint.clone(), reader, |chunk| {
-        if !disk.space().has_unreserved(FREE_BYTES_MIN) {
+        if !disk.space().has_unreserved(COPY_FREE_BYTES_MIN) {
             return Err(ErrorKind::StorageFull.into());
         }
         let write = disk.write()?;

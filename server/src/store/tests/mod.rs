@@ -2,6 +2,7 @@
 //! compactions.
 
 pub(crate) mod corruption;
+mod defragment;
 mod events;
 mod keys_only;
 mod leases;
@@ -10,7 +11,6 @@ mod model;
 mod permissions;
 mod range_stream;
 mod revision_bump;
-mod shrink;
 mod snapshots;
 mod staging;
 mod startup;

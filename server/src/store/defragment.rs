@@ -6,17 +6,16 @@
 //! records, so the store is consistent whichever file survives a crash. Open views keep reading
 //! from the old file until they are closed.
 
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
 use super::Shared;
 use super::disk::Disk;
-use super::error::{ShrinkError, StoreError};
+use super::error::{DefragmentError, StoreError};
 use super::record::Revision;
+use crate::data_dir::remove_if_exists;
 
 /// The file is defragmented automatically when its size exceeds this multiple of the total record
 /// size, plus [`SPARE_BYTES`]. A newly defragmented file is below that threshold even in the worst
@@ -24,20 +23,20 @@ use super::record::Revision;
 const WASTE_FACTOR: u64 = 4;
 const SPARE_BYTES: u64 = 64 << 20;
 /// The number of bytes copied per step. New records are not flushed during a step.
-const CHUNK_BYTES: usize = 4 << 20;
+const BATCH_BYTES: usize = 4 << 20;
 /// The free space required for a step, including headroom for client writes.
-pub(super) const FREE_BYTES_MIN: u64 = 32 << 20;
+pub(super) const COPY_FREE_BYTES_MIN: u64 = 32 << 20;
 /// The backoff before automatic defragmentation is retried after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The reply channel of a defragmentation request.
-pub type ShrinkReply = oneshot::Sender<Result<(), ShrinkError>>;
+pub type DefragmentReply = oneshot::Sender<Result<(), DefragmentError>>;
 
 /// Defragments the file on request, or automatically when enough space is wasted.
 pub struct Defragmenter {
     copy: Option<PartialCopy>,
     /// Pending defragmentation requests.
-    pub(super) pending: Vec<ShrinkReply>,
+    pub(super) pending: Vec<DefragmentReply>,
     /// The file size after the last defragmentation. The file is not defragmented automatically
     /// again until its size has doubled.
     bytes_after: u64,
@@ -48,7 +47,7 @@ impl Defragmenter {
     /// Creates the initial state, removing any partial copy left by a crash.
     pub fn new(shared: &Shared) -> Self {
         // If removal fails, the next defragmentation also fails and reports the error.
-        drop(remove(&path(shared)));
+        drop(remove_if_exists(&path(shared)));
         Self { copy: None, pending: Vec::new(), bytes_after: 0, retry_at: Instant::now() }
     }
 
@@ -58,9 +57,9 @@ impl Defragmenter {
         self.copy.is_some()
     }
 
-    /// Returns whether a defragmentation step is due.
+    /// Collects the new requests, and returns whether a step is due.
     pub fn is_due(&mut self, shared: &Shared) -> bool {
-        self.pending.extend(shared.signal.take_shrink_requests());
+        self.pending.extend(shared.signal.take_defragment_requests());
         self.is_in_progress() || !self.pending.is_empty() || self.is_worthwhile(shared)
     }
 
@@ -77,9 +76,9 @@ impl Defragmenter {
         if !self.is_due(shared) {
             return false;
         }
-        let outcome = match self.copy_batch(shared) {
-            Ok(false) => return true,
-            Ok(true) => {
+        let outcome = match self.advance(shared) {
+            Ok(Progress::Partial) => return true,
+            Ok(Progress::Complete) => {
                 self.bytes_after = shared.disk.file_bytes();
                 tracing::info!(bytes = self.bytes_after, "defragmented the store");
                 Ok(())
@@ -98,24 +97,24 @@ impl Defragmenter {
         true
     }
 
-    /// Copies the next batch of records. Returns whether the new file has replaced the old one.
-    fn copy_batch(&mut self, shared: &Shared) -> Result<bool, ShrinkError> {
-        if !shared.disk.space().has_unreserved(FREE_BYTES_MIN) {
-            return Err(ShrinkError::NoRoom);
+    /// Copies the next batch of records, and replaces the file after the last one.
+    fn advance(&mut self, shared: &Shared) -> Result<Progress, DefragmentError> {
+        if !shared.disk.space().has_unreserved(COPY_FREE_BYTES_MIN) {
+            return Err(DefragmentError::NoRoom);
         }
         let copy = match &mut self.copy {
             Some(copy) => copy,
             none => none.insert(PartialCopy::create(path(shared))?),
         };
-        if !copy.copy_batch(&shared.disk)? {
-            return Ok(false);
+        if copy.copy_batch(&shared.disk)? == Progress::Partial {
+            return Ok(Progress::Partial);
         }
-        let has_replaced = copy.replace(&shared.disk)?;
-        if !has_replaced {
-            // A snapshot replaced all records during the copy, so start over.
-            self.copy = None;
+        if copy.replace_if_equal(&shared.disk)? {
+            return Ok(Progress::Complete);
         }
-        Ok(has_replaced)
+        tracing::info!("the store was restored during its defragmentation, which starts again");
+        self.copy = None;
+        Ok(Progress::Partial)
     }
 }
 
@@ -123,12 +122,10 @@ fn path(shared: &Shared) -> PathBuf {
     shared.disk.health().path.with_extension("smaller")
 }
 
-/// Removes a file if it exists.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+#[derive(PartialEq)]
+enum Progress {
+    Partial,
+    Complete,
 }
 
 /// A partially written replacement file.
@@ -141,36 +138,35 @@ struct PartialCopy {
 
 impl PartialCopy {
     fn create(path: PathBuf) -> Result<Self, StoreError> {
-        remove(&path)
+        remove_if_exists(&path)
             .map_err(|error| StoreError::from_redb(&path, "remove", redb::Error::Io(error)))?;
         Ok(Self { disk: Disk::open(&path)?, path, next: Revision::default() })
     }
 
-    /// Copies the next batch of records. Returns whether the copy is complete.
-    fn copy_batch(&mut self, old: &Disk) -> Result<bool, StoreError> {
+    fn copy_batch(&mut self, old: &Disk) -> Result<Progress, StoreError> {
         let view = old.view()?;
-        let mut chunk = Vec::new();
+        let mut batch = Vec::new();
         let mut bytes = 0;
         for record in view.records_from(self.next)? {
             let (revision, record) = record?;
             bytes += record.bytes();
             self.next = revision.next();
-            chunk.push((revision, record));
-            if bytes >= CHUNK_BYTES {
+            batch.push((revision, record));
+            if bytes >= BATCH_BYTES {
                 break;
             }
         }
         let write = self.disk.write()?;
-        write.insert(&chunk)?;
+        write.insert(&batch)?;
         write.finish()?;
-        Ok(bytes < CHUNK_BYTES)
+        Ok(if bytes < BATCH_BYTES { Progress::Complete } else { Progress::Partial })
     }
 
-    /// Replaces the old file with the new file, provided that both contain the same records.
-    fn replace(&mut self, old: &Disk) -> Result<bool, StoreError> {
+    /// Replaces the old file if the new one contains the same records, and returns whether it did.
+    fn replace_if_equal(&mut self, old: &Disk) -> Result<bool, StoreError> {
         // Block all other writes to the old file.
         let old_write = old.write()?;
-        while !self.copy_batch(old)? {}
+        while self.copy_batch(old)? == Progress::Partial {}
         let write = self.disk.write()?;
         if write.sum() != old_write.sum() {
             return Ok(false);
@@ -185,6 +181,6 @@ impl Drop for PartialCopy {
     fn drop(&mut self) {
         // After a successful replacement, the path no longer exists. If removal fails, the file is
         // removed on the next start.
-        drop(remove(&self.path));
+        drop(remove_if_exists(&self.path));
     }
 }

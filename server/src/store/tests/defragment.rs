@@ -6,7 +6,7 @@ use littleraft_test_support::until;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::store::shrink::Defragmenter;
+use crate::store::defragment::Defragmenter;
 
 const MIB: u64 = 1 << 20;
 const SMALL: usize = 20;
@@ -51,15 +51,15 @@ async fn defragmentation_does_not_block_views_or_writes() {
     let hash = reader.hash();
     assert!(before > 20 * MIB, "{before}");
 
-    let shrinking = tokio::spawn(async move { reader.shrink().await });
+    let defragmenting = tokio::spawn(async move { reader.defragment().await });
     let started_at = Instant::now();
-    while !shrinking.is_finished() {
+    while !defragmenting.is_finished() {
         assert!(started_at.elapsed() < TIMEOUT);
         store.apply(put("meanwhile", "x")).unwrap();
         let count = store.reader().range(&all()).unwrap().0.count;
         assert_eq!(count as usize, SMALL + 1);
     }
-    shrinking.await.unwrap().expect("store should be open").unwrap();
+    defragmenting.await.unwrap().expect("store should be open").unwrap();
     let after = bytes(&store_file(&dir));
     assert!(after < 10 * MIB, "{after} of {before}");
     assert!(!partial_copy.exists());
@@ -99,15 +99,15 @@ fn snapshot_installed_during_copy_restarts_it() {
     }
     store.inner.flush().unwrap();
 
-    let mut shrinking = Defragmenter::new(store.inner.shared());
+    let mut defragmenting = Defragmenter::new(store.inner.shared());
     let (response, mut receiver) = oneshot::channel();
-    shrinking.pending.push(response);
-    assert!(shrinking.step(store.inner.shared()));
-    assert!(shrinking.is_in_progress());
+    defragmenting.pending.push(response);
+    assert!(defragmenting.step(store.inner.shared()));
+    assert!(defragmenting.is_in_progress());
     store.inner.restore(&mut &snapshot[..]).unwrap();
     store.commit();
     while receiver.try_recv().is_err() {
-        assert!(shrinking.step(store.inner.shared()), "request should still be pending");
+        assert!(defragmenting.step(store.inner.shared()), "request should still be pending");
     }
     let expected = Ok(pairs(&[("new", "1")]));
     assert_eq!(contents(&store.reader(), 0), expected);
