@@ -37,9 +37,10 @@ pub struct Defragmenter {
     copy: Option<PartialCopy>,
     /// Pending defragmentation requests.
     pub(super) pending: Vec<DefragmentReply>,
-    /// The file size after the last defragmentation. The file is not defragmented automatically
-    /// again until its size has doubled.
+    /// The sizes of the file and of its records after the last defragmentation. The next automatic
+    /// one waits until the first has doubled or the second has halved, so that it cannot loop.
     bytes_after: u64,
+    records_after: u64,
     retry_at: Instant,
 }
 
@@ -48,7 +49,13 @@ impl Defragmenter {
     pub fn new(shared: &Shared) -> Self {
         // If removal fails, the next defragmentation also fails and reports the error.
         drop(remove_if_exists(&path(shared)));
-        Self { copy: None, pending: Vec::new(), bytes_after: 0, retry_at: Instant::now() }
+        Self {
+            copy: None,
+            pending: Vec::new(),
+            bytes_after: 0,
+            records_after: 0,
+            retry_at: Instant::now(),
+        }
     }
 
     /// Returns whether a copy is in progress. No records may be removed from the file until the
@@ -67,7 +74,7 @@ impl Defragmenter {
         let bytes = shared.disk.file_bytes();
         let records = shared.read().bytes;
         bytes > WASTE_FACTOR * records + SPARE_BYTES
-            && bytes >= 2 * self.bytes_after
+            && (bytes >= 2 * self.bytes_after || 2 * records < self.records_after)
             && Instant::now() >= self.retry_at
     }
 
@@ -80,6 +87,7 @@ impl Defragmenter {
             Ok(Progress::Partial) => return true,
             Ok(Progress::Complete) => {
                 self.bytes_after = shared.disk.file_bytes();
+                self.records_after = shared.read().bytes;
                 tracing::info!(bytes = self.bytes_after, "defragmented the store");
                 Ok(())
             }

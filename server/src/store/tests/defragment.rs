@@ -12,9 +12,8 @@ const MIB: u64 = 1 << 20;
 const SMALL: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Writes `count` one-megabyte values followed by small ones, then deletes the large values and
-/// compacts.
-fn fill_and_delete(store: &mut TestStore, count: usize) {
+/// Writes `count` one-megabyte values followed by small ones.
+fn fill(store: &mut TestStore, count: usize) {
     let large = "x".repeat(1_000_000);
     let small = "x".repeat(150_000);
     for n in 0..count {
@@ -27,6 +26,9 @@ fn fill_and_delete(store: &mut TestStore, count: usize) {
         store.apply(put(&format!("small{n}"), &small)).unwrap();
     }
     store.inner.flush().unwrap();
+}
+
+fn delete_large_values(store: &mut TestStore) {
     let deleted = Kind::DeleteRange(delete("large", "largf"));
     store.apply(deleted).unwrap();
     store.apply(compact(store.reader().revision())).unwrap();
@@ -43,7 +45,8 @@ async fn defragmentation_does_not_block_views_or_writes() {
     let partial_copy = store_file(&dir).with_extension("smaller");
     std::fs::write(&partial_copy, "not a store").unwrap();
     let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
-    fill_and_delete(&mut store, 30);
+    fill(&mut store, 30);
+    delete_large_values(&mut store);
     let mut view = store.inner.snapshot().unwrap();
     let reader = store.reader();
     assert!(reader.wait_cleaned(reader.compacted()).await);
@@ -73,11 +76,14 @@ async fn defragmentation_does_not_block_views_or_writes() {
     assert_eq!(store.reader().hash(), newest);
 }
 
-#[test]
-fn nearly_empty_file_is_defragmented_automatically() {
+#[tokio::test]
+async fn nearly_empty_file_is_defragmented_automatically() {
     let dir = TempDir::new().unwrap();
     let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
-    fill_and_delete(&mut store, 100);
+    fill(&mut store, 100);
+    // An earlier defragmentation of the full file must not prevent the next one.
+    store.reader().defragment().await.expect("store should be open").unwrap();
+    delete_large_values(&mut store);
     until("a small file", || bytes(&store_file(&dir)) <= 10 * MIB);
     let count = store.reader().range(&all()).unwrap().0.count;
     assert_eq!(count as usize, SMALL);
