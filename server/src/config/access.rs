@@ -1,10 +1,11 @@
 //! Flags that restrict client access.
 
+use axum::http::uri::Authority;
 use clap::Args;
 
 use super::split_list;
 
-/// Access restrictions for the client ports.
+/// The flags that restrict clients and their requests.
 #[derive(Args, Clone, Debug)]
 pub struct AccessArgs {
     /// Comma-separated origins allowed for CORS, such as `https://app.example.com`; * allows all
@@ -29,7 +30,7 @@ pub struct AccessArgs {
     pub experimental_max_learners: Option<usize>,
 }
 
-/// Validated access restrictions for the client ports.
+/// The restrictions on clients and their requests.
 #[derive(Clone, Debug)]
 pub struct Access {
     /// The origins allowed for CORS.
@@ -52,7 +53,7 @@ impl AccessArgs {
     pub(super) fn access(&self) -> Access {
         Access {
             origins: AllowList::new(self.cors.as_deref()),
-            hosts: AllowList::new(self.host_whitelist.as_deref()),
+            hosts: AllowList::new(self.host_whitelist.as_deref()).without_ports(),
             has_gateway: self.enable_grpc_gateway,
             streams_max: Some(self.max_concurrent_streams).filter(|limit| *limit > 0),
             learners_max: self.experimental_max_learners.unwrap_or(self.max_learners),
@@ -66,7 +67,17 @@ impl AllowList {
         Self(names.map(|name| name.trim_end_matches('/').into()).collect())
     }
 
-    /// Returns whether the flag was given.
+    /// Reduces each entry to the part of a request's `Host` header that is compared.
+    fn without_ports(self) -> Self {
+        let host = |name: String| match name.parse::<Authority>() {
+            Ok(authority) => authority.host().trim_matches(['[', ']']).to_owned(),
+            // An IPv6 address without brackets has no port.
+            Err(_) => name,
+        };
+        Self(self.0.into_iter().map(host).collect())
+    }
+
+    /// Returns whether the list has any entries.
     pub fn is_set(&self) -> bool {
         !self.0.is_empty()
     }
@@ -79,5 +90,16 @@ impl AllowList {
     /// Returns whether the list contains `name` or `*`.
     pub fn allows(&self, name: &str) -> bool {
         self.contains(name) || self.contains("*")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_may_have_ports_and_brackets() {
+        let hosts = AllowList::new(Some("example.com:2379,[::1],[::2]:2379,::3,*")).without_ports();
+        assert_eq!(hosts.0, ["example.com", "::1", "::2", "::3", "*"]);
     }
 }

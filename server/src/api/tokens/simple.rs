@@ -24,7 +24,7 @@ use crate::data_dir::{self, DirError};
 pub struct Simple {
     id: ReplicaId,
     key: KeyPair,
-    /// The lifetime of a token after its last use.
+    /// The lifetime of a token, which each use on this member extends.
     ttl: Duration,
     cache: Mutex<HashMap<String, CachedToken>>,
 }
@@ -43,15 +43,14 @@ struct CachedToken {
 
 impl Simple {
     /// Loads the signing key of member `id` from its data directory, generating one if necessary.
-    /// Tokens expire `ttl` after their last use.
+    /// A token is valid for `ttl` after it was issued, or after its last use on this process.
     ///
     /// # Errors
     ///
     /// Returns an error if the key file cannot be read or written.
     pub fn open(id: ReplicaId, dir: &Path, ttl: Duration) -> Result<Self, DirError> {
-        let key = read_or_generate(&data_dir::token_key_file(dir));
-        let path = dir.into();
-        let key = key.map_err(|source| DirError::Io { path, source })?;
+        let path = data_dir::token_key_file(dir);
+        let key = read_or_generate(&path).map_err(|source| DirError::Io { path, source })?;
         let cache = Mutex::default();
         Ok(Self { id, key, ttl, cache })
     }
@@ -125,8 +124,10 @@ fn read_or_generate(path: &Path) -> io::Result<KeyPair> {
         read => read?,
     };
     let pem = String::from_utf8_lossy(&pem);
-    if let Ok(key) = KeyPair::from_pkcs8_pem_and_sign_algo(&pem, &PKCS_ED25519) {
-        return Ok(key);
+    match KeyPair::from_pkcs8_pem_and_sign_algo(&pem, &PKCS_ED25519) {
+        Ok(key) => return Ok(key),
+        Err(_) if pem.is_empty() => {}
+        Err(error) => tracing::warn!(%error, path = %path.display(), "replacing the token key"),
     }
     let key = KeyPair::generate_for(&PKCS_ED25519).map_err(io::Error::other)?;
     data_dir::write(path, &key.serialize_pem())?;
