@@ -17,19 +17,20 @@ use crate::shutdown::is_shutting_down;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(50);
 
+pub(crate) const SHUTTING_DOWN: &str = "the process is shutting down";
 /// Describes a replica that is neither a voter nor a read replica.
 pub(crate) const AWAITS_ROLE: &str = "catching up, or waiting for a change of its role";
 
 /// The reason why a replica cannot serve requests.
 #[derive(Debug, Error)]
 #[error("not ready: {0}")]
-pub(crate) struct NotReady(String);
+pub(crate) struct NotReady(pub(crate) String);
 
 impl NotReady {
     /// Returns the reason if the replica is shutting down, stopped, waiting or starting.
     pub(crate) fn of_lifecycle(status: &Status) -> Option<Self> {
         if is_shutting_down() {
-            return Some(Self("the process is shutting down".into()));
+            return Some(Self(SHUTTING_DOWN.into()));
         }
         Some(Self(match Problem::of(status)? {
             // The reason is omitted, because it may quote the application's data.

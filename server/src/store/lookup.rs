@@ -134,7 +134,7 @@ impl RequestView<'_> {
         }
         // A missing key has no value to compare, but its numeric fields are treated as zero.
         let by_value = compare.target == CompareTarget::Value as i32;
-        Ok(exists || !by_value && holds_for(compare, &KeyValue::default()))
+        Ok(exists || (!by_value && holds_for(compare, &KeyValue::default())))
     }
 }
 

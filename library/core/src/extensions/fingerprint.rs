@@ -1,4 +1,4 @@
-//! Normalizes the state of this directory for [`Raft::fingerprint`].
+//! Normalizes the state of the extensions for [`Raft::fingerprint`].
 
 use super::health::FailedTerms;
 use super::timeouts;

@@ -1,4 +1,4 @@
-//! Normalizes the state of this directory for [`Raft::fingerprint`].
+//! Normalizes the state of the features of the thesis for [`Raft::fingerprint`].
 
 use crate::figure2::server::ServerState;
 use crate::fingerprint::Origin;

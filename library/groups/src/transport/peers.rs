@@ -184,7 +184,7 @@ impl Peer {
         if TICK * self.silent_ticks.saturating_sub(SILENT_TICKS) > allowance && !self.is_down {
             return self.fail(address, "the host is silent");
         }
-        if self.wait_ticks > 0 || !self.is_down && self.error.is_none() {
+        if self.wait_ticks > 0 || (!self.is_down && self.error.is_none()) {
             return None;
         }
         if self.is_down {

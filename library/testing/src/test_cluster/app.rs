@@ -94,8 +94,8 @@ impl<M: RawStateMachine> App<M> {
     /// `value` runs after each entry, or after each commit of a durable state machine, and after a
     /// snapshot is restored. A large value is compared less often: one entry is skipped for each
     /// 16 KiB of its `Debug` text, up to a sixteenth of the log, so end such a test with
-    /// [`assert_agreement`](crate::TestCluster::assert_agreement). The latest 100,000 values are kept
-    /// for lagging replicas. Replicas with different types of state machine are not compared.
+    /// [`assert_agreement`](crate::TestCluster::assert_agreement). The latest 100,000 values are
+    /// kept for lagging replicas. Replicas with different types of state machine are not compared.
     ///
     /// To compare a durable state after each command, wait for each response before you send the
     /// next command. Without this method or a digest, a difference in the state goes unnoticed if a

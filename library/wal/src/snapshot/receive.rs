@@ -17,8 +17,9 @@ pub(super) fn is_part(name: &str) -> bool {
 }
 
 impl SnapshotStore {
-    /// Starts or resumes receiving a snapshot. Chunks written earlier for the same base and
-    /// `content` are kept, even across restarts. Other partially received snapshots are removed.
+    /// Starts or resumes receiving a snapshot. Chunks written earlier for the same position and
+    /// `content_id`, which becomes part of a file name, are kept even across restarts. Other
+    /// partially received snapshots are removed.
     ///
     /// After a power loss, the earlier chunks may be corrupt, so verify the whole snapshot before
     /// finishing it.
@@ -26,21 +27,21 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<SnapshotWriter, Error> {
+    pub fn receive(&self, base: &SnapshotMeta, content_id: &str) -> Result<SnapshotWriter, Error> {
         let LogId { index, term } = base.position;
-        let part = format!("{index:016x}-{term:016x}-{content}{PART}");
+        let part = format!("{index:016x}-{term:016x}-{content_id}{PART}");
         self.remove_parts(|name| name != part)?;
         if let Some(file) = if_exists(self.dir().open_file(&part))? {
             let mut writer = self.writer(base, file);
             if writer.resume()? {
-                writer.keep_unfinished();
+                writer.make_resumable();
                 return Ok(writer);
             }
         }
         let file = self.dir().create_file(&part)?;
         let mut writer = self.writer(base, file);
         writer.flush()?;
-        writer.keep_unfinished();
+        writer.make_resumable();
         Ok(writer)
     }
 
@@ -60,8 +61,9 @@ impl SnapshotWriter {
         self.unfinished.is_kept = false;
     }
 
-    /// Keeps the file if the writer is dropped, and makes [`SnapshotWriter::write`] unbuffered.
-    fn keep_unfinished(&mut self) {
+    /// Keeps the file if the writer is dropped. [`SnapshotWriter::write`] then neither buffers nor
+    /// syncs.
+    fn make_resumable(&mut self) {
         self.unfinished.is_kept = true;
     }
 

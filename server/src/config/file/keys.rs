@@ -56,7 +56,7 @@ fn settings_in(section: &str, content: Value) -> Result<Vec<Setting>, String> {
 
 fn is_ignored(section: &str, key: &str) -> bool {
     // Without endpoints, which are rejected, the options for connecting to them have no effect.
-    IGNORED.contains(&key) || section == DISCOVERY_CLIENT && !key.ends_with(".endpoints")
+    IGNORED.contains(&key) || (section == DISCOVERY_CLIENT && !key.ends_with(".endpoints"))
 }
 
 fn flag(section: &str, name: &str) -> String {

@@ -33,6 +33,6 @@ impl Stall {
             }
             _ => false,
         };
-        self.is_paused || self.disk_hangs && needs_disk
+        self.is_paused || (self.disk_hangs && needs_disk)
     }
 }

@@ -59,7 +59,7 @@ impl<M: Simulated> World<'_, M> {
         let process = self.hosts[&id].joiner.map_or(0, |(_, process)| process);
         let reply = |member: u64| self.bootstrap.empty_replies.get(&(member, process)).copied();
         let is_restored = self.bootstrap.is_restored();
-        let may_have_state = |member| is_restored || member == id && self.imports(id);
+        let may_have_state = |member| is_restored || (member == id && self.imports(id));
         let mut initial = self.initial_members.iter().map(|member| member.id.0);
         let missing = initial.find(|member| {
             let state = if *member == id { Some(has_state) } else { reply(*member) };

@@ -167,7 +167,7 @@ impl<M: Simulated> World<'_, M> {
         let volume = self.volume(id).clone();
         let is_same = volume.directory_id == directory_id;
         let stored = volume.stored;
-        let has_log = stored == 0 || is_same && last >= stored;
+        let has_log = stored == 0 || (is_same && last >= stored);
         if !has_log && !volume.is_corrupt && !volume.is_foreign {
             let text =
                 format!("the intact volume of {id} had {stored} entries, but now has {last}");

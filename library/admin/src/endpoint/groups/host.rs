@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 
 use crate::endpoint::target::Target;
 
+pub(super) const STARTING: &str = "the host is starting";
+
 pub(super) struct Host<M: RawStateMachine> {
     pub groups: Groups<M>,
     /// The last listing. Requests use it, so that they never wait for the disk.
@@ -55,7 +57,7 @@ impl GroupState {
 
 impl<M: RawStateMachine> Host<M> {
     pub fn new(groups: Groups<M>) -> Arc<Self> {
-        let starting = Mutex::new(Some("the host is starting".into()));
+        let starting = Mutex::new(Some(STARTING.into()));
         Arc::new(Self { groups, listing: Mutex::default(), starting })
     }
 

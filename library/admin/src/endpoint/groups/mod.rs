@@ -37,7 +37,7 @@ impl Admin {
     /// | `/ready` | no | 200 if the host is ready, or 503 with the reason |
     /// | `/metrics` | no | Prometheus metrics, whose number does not depend on the groups |
     /// | `/status`, `/groups`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
-    /// | `/groups/{id}/ready` | no | The readiness of one group, or 404 if it is not open |
+    /// | `/groups/{id}/ready` | no | The same for one group, or 404 if it is not open |
     /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade` and `backup` |
     ///
     /// A host becomes ready once the endpoint has run for three seconds, and each of its groups
@@ -62,7 +62,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// Returns an error if there are no credentials, or the address cannot be bound.
+    /// Returns an error if there are no credentials, the address cannot be bound, or the TLS
+    /// configuration or the metrics cannot be set up.
     pub fn serve_groups<M: RawStateMachine>(
         self,
         groups: &Groups<M>,

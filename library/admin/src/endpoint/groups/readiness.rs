@@ -5,7 +5,8 @@
 //! only until it has been met once.
 //!
 //! That rule is that *each group that works has caught up here*. A group that fails only on this
-//! host stops a rollout, but one that has no leader anywhere does not.
+//! host stops a rollout, but one that has no leader anywhere does not. At all times, at least half
+//! of the groups must also be available.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,27 +19,29 @@ use littleraft_dashboard::diagnosis::{has_role, read_barrier};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::host::{GroupState, Host, Listing};
+use super::host::{GroupState, Host, Listing, STARTING};
+use crate::ready::{NotReady, SHUTTING_DOWN};
 use crate::shutdown::is_shutting_down;
 
-/// The interval between two listings, and the timeout of a read.
+/// The interval between two listings.
 const INTERVAL: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which a wiped host learns from the others which groups it misses.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 /// The time without any sign of a leader after which a group counts as broken on all hosts. It
 /// covers a few elections.
-const LEADER_TIME: Duration = Duration::from_secs(10);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of group ids in a reason.
 const SHOWN_IDS: usize = 5;
 
 /// Returns the reason if the host is not ready. It neither blocks nor sends a message.
-pub(super) fn check<M: RawStateMachine>(host: &Host<M>) -> Result<(), String> {
-    find_problem(host).map_or(Ok(()), |reason| Err(format!("not ready: {reason}")))
+pub(super) fn check<M: RawStateMachine>(host: &Host<M>) -> Result<(), NotReady> {
+    find_problem(host).map_or(Ok(()), |reason| Err(NotReady(reason)))
 }
 
 fn find_problem<M: RawStateMachine>(host: &Host<M>) -> Option<String> {
     if is_shutting_down() || host.groups.stopped().is_ready() {
-        return Some("the process is shutting down".into());
+        return Some(SHUTTING_DOWN.into());
     }
     if let Some(reason) = &*host.starting.lock() {
         return Some(reason.clone());
@@ -74,11 +77,11 @@ pub(super) async fn monitor<M: RawStateMachine>(host: &Host<M>) {
         let listed = update_listing(host).await;
         if host.starting.lock().is_some() {
             let reason = match listed {
-                // A host that is cut off sees no leader, although the groups work.
+                // A host that is partitioned sees no leader, although the groups work.
                 Ok(()) => progress.check(host).await.or_else(|| find_outage(host)),
                 Err(error) => Some(format!("cannot list the groups: {}", error.kind())),
             };
-            let early = (now < discovered_at).then(|| "the host is starting".into());
+            let early = (now < discovered_at).then(|| STARTING.into());
             *host.starting.lock() = reason.or(early);
         }
         sleep_until(now + INTERVAL).await;
@@ -115,19 +118,20 @@ impl Progress {
         let passed = join_all(checks).await;
         self.caught_up.extend(passed.into_iter().flatten());
         let mut waiting: Vec<u64> = listing.all.difference(&self.caught_up).copied().collect();
-        waiting.retain(|group| self.may_work(host, *group));
+        waiting.retain(|group| self.observe(host, *group));
         let problem = "are not running, or have not caught up";
         (!waiting.is_empty()).then(|| describe(&waiting, listing.all.len(), problem))
     }
 
-    fn may_work<M: RawStateMachine>(&mut self, host: &Host<M>, group: u64) -> bool {
+    /// Records whether the group has a leader, and returns whether it may still work.
+    fn observe<M: RawStateMachine>(&mut self, host: &Host<M>, group: u64) -> bool {
         let now = Instant::now();
         let led_at = self.led_at.entry(group).or_insert(now);
         let state = host.state(group);
         if host.groups.has_leader(group) || matches!(state, GroupState::NotOpen) {
             *led_at = now;
         }
-        !matches!(state, GroupState::Stopped) && now < *led_at + LEADER_TIME
+        !matches!(state, GroupState::Stopped) && now < *led_at + LEADERLESS_TIMEOUT
     }
 }
 
@@ -137,7 +141,7 @@ async fn has_caught_up<M: RawStateMachine>(host: &Host<M>, group: u64) -> bool {
     };
     // The role is checked after the read, because a lagging replica has an old membership.
     replica.status().leader.is_some()
-        && matches!(timeout(INTERVAL, read_barrier(&replica)).await, Ok(Ok(())))
+        && matches!(timeout(READ_TIMEOUT, read_barrier(&replica)).await, Ok(Ok(())))
         && has_role(&replica.status())
 }
 

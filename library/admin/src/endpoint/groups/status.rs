@@ -35,7 +35,8 @@ pub(super) async fn report<M: RawStateMachine>(
     }
     let groups = listing.all.len();
     let summary = format!("{} of {groups} groups are unhealthy", unhealthy.len());
-    let problem = readiness::check(&host).err().or((!unhealthy.is_empty()).then_some(summary));
+    let not_ready = readiness::check(&host).err().map(|reason| reason.to_string());
+    let problem = not_ready.or((!unhealthy.is_empty()).then_some(summary));
     unhealthy.truncate(REPORTED_GROUPS_MAX);
     warnings.truncate(REPORTED_GROUPS_MAX);
 

@@ -128,7 +128,7 @@ impl Leader {
     /// Retries the changes that are due, such as one that a failed leadership transfer postponed.
     pub(crate) fn resume_changes(&mut self, server: &mut Server) {
         if !self.transfer.is_active() {
-            self.continue_change(server);
+            self.leave_joint_if_committed(server);
             self.promote_members(server);
         }
     }
@@ -136,7 +136,7 @@ impl Leader {
     /// Leaves the joint configuration once it is committed. This step is postponed during a
     /// leadership transfer, because the transfer target would lack the new membership entry, and
     /// replicas that have the entry would not vote for the target.
-    pub(crate) fn continue_change(&mut self, server: &mut Server) {
+    pub(crate) fn leave_joint_if_committed(&mut self, server: &mut Server) {
         if self.transfer.is_active() || !self.may_change_membership(server) {
             return;
         }

@@ -11,9 +11,8 @@ use crate::workers::apply::waiter::Waiter;
 
 /// A command and its waiter. If an attempt is lost, the command is proposed again.
 pub(crate) struct Submission<R> {
-    /// The kind of the entry.
     pub kind: EntryKind,
-    /// The command.
+    /// The encoded command.
     pub payload: Bytes,
     /// The CRC-32C of the payload.
     pub checksum: u32,
@@ -25,6 +24,7 @@ pub(crate) struct Submission<R> {
     pub timeout: Option<Duration>,
     /// Set from that timeout when the replica receives the command.
     pub limits: TimeLimits,
+    /// Shows whether the request has ended, and holds the error for its timeout.
     pub ticket: Ticket,
     /// Receives the outcome.
     pub waiter: Waiter<R>,

@@ -19,7 +19,7 @@ pub(crate) struct VersionGate<R> {
     /// The highest version that is known to be committed.
     version: u32,
     /// The commands that arrived before the current check began.
-    checked: Vec<Submission<R>>,
+    in_check: Vec<Submission<R>>,
     check: Check,
     /// The later commands.
     waiting: VecDeque<Submission<R>>,
@@ -37,7 +37,7 @@ enum Check {
 
 impl<R: Send + 'static> VersionGate<R> {
     pub(crate) fn new() -> Self {
-        Self { version: 0, checked: Vec::new(), check: Check::Idle, waiting: VecDeque::new() }
+        Self { version: 0, in_check: Vec::new(), check: Check::Idle, waiting: VecDeque::new() }
     }
 
     pub(crate) fn version(&self) -> u32 {
@@ -46,7 +46,7 @@ impl<R: Send + 'static> VersionGate<R> {
 
     /// Passes a command on to `proposals`, or holds it for [`release`](Self::release).
     pub(crate) fn add(&mut self, command: Submission<R>, proposals: &mut PendingProposals<R>) {
-        if command.version <= self.version && self.checked.is_empty() && self.waiting.is_empty() {
+        if command.version <= self.version && self.in_check.is_empty() && self.waiting.is_empty() {
             proposals.add(command);
         } else {
             self.waiting.push_back(command);
@@ -70,13 +70,13 @@ impl<R: Send + 'static> VersionGate<R> {
             let number = core.next_number();
             core.step(Input::Read(number));
             self.check = Check::Sent(number);
-            self.checked.extend(self.waiting.drain(..));
+            self.in_check.extend(self.waiting.drain(..));
         }
     }
 
     /// Passes on all commands without a check, so that `proposals` can reject them.
     pub(crate) fn release_all(&mut self, proposals: &mut PendingProposals<R>) {
-        let commands = self.checked.drain(..).chain(self.waiting.drain(..));
+        let commands = self.in_check.drain(..).chain(self.waiting.drain(..));
         commands.for_each(|command| proposals.add(command));
     }
 
@@ -93,12 +93,12 @@ impl<R: Send + 'static> VersionGate<R> {
     }
 
     pub(crate) fn forget_expired(&mut self) {
-        self.checked.retain(|command| !command.ticket.is_over());
+        self.in_check.retain(|command| !command.ticket.is_over());
         self.waiting.retain(|command| !command.ticket.is_over());
     }
 
     fn update_version(&mut self, raft: &Raft) {
-        // The committed membership is a copy, and never has a higher version than the newest one.
+        // `committed_membership` clones, so check the newest one first, whose version is never lower.
         if raft.membership().version_of_state_machine() > self.version {
             let committed = raft.committed_membership().membership;
             self.version = self.version.max(committed.version_of_state_machine());
@@ -115,7 +115,7 @@ impl<R: Send + 'static> VersionGate<R> {
 
     fn finish_check(&mut self, proposals: &mut PendingProposals<R>) {
         let is_confirmed = !matches!(mem::replace(&mut self.check, Check::Idle), Check::Rejected);
-        for command in self.checked.drain(..) {
+        for command in self.in_check.drain(..) {
             let (needed, current) = (command.version, self.version);
             if needed <= current {
                 proposals.add(command);

@@ -31,7 +31,7 @@ impl OutageDetector {
     /// Returns the length of an outage that has just ended. Call it in each step.
     pub(crate) fn update(&mut self, raft: &Raft, now: ClusterTime) -> Option<Duration> {
         let is_leader = raft.state() == State::Leader;
-        if raft.leader().is_none() || is_leader && !raft.is_eligible_to_lead() {
+        if raft.leader().is_none() || (is_leader && !raft.is_eligible_to_lead()) {
             self.began_at.get_or_insert(self.served_at.unwrap_or(now));
             return None;
         }

@@ -65,7 +65,7 @@ impl Comparisons {
         let mut divergence = file.read()?;
         let is_obsolete = |found: &mut Divergence| {
             let is_replaced = found.ours.is_automatic && !found.has_equal_state;
-            config.digest_interval.is_none() || is_replaced && state.digest().is_some()
+            config.digest_interval.is_none() || (is_replaced && state.digest().is_some())
         };
         if divergence.take_if(is_obsolete).is_some() {
             file.remove().map_err(StorageError::from)?;
