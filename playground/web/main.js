@@ -76,6 +76,7 @@ function Page({ session: { exercise, cluster } }) {
 
 try {
   const response = await fetch('core.wasm');
+  if (!response.ok) throw new Error(`core.wasm: status ${response.status}`);
   const core = new Core(await WebAssembly.compile(await response.arrayBuffer()));
   addEventListener('hashchange', () => {
     open(core);

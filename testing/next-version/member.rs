@@ -38,12 +38,15 @@ impl StateMachine for Counter {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().collect();
-    let addresses = arguments[3..].iter().map(|port| format!("127.0.0.1:{port}"));
+    let [_, id, dir, ports @ ..] = &arguments[..] else {
+        return Err("usage: member ID DIR PORT...".into());
+    };
+    let addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
     let mut config = Config::default();
     config.segment_bytes = Some(1 << 20);
     config.timeout = Duration::from_secs(30);
-    let builder = Replica::builder(arguments[1].parse::<u64>()?).members((1..).zip(addresses));
-    let replica = builder.data_dir(&arguments[2]).config(config).start(Counter::default)?;
+    let builder = Replica::builder(id.parse::<u64>()?).members((1..).zip(addresses));
+    let replica = builder.data_dir(dir).config(config).start(Counter::default)?;
     for request in io::stdin().lines() {
         println!(
             "{}",

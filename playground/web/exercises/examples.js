@@ -14,7 +14,7 @@ export const examples = [
       ['The leader is isolated, and appends two writes that it cannot commit.', 'cut 1', 'propose 1 "x=1"', 'propose 1 "x=2"'],
       ['Replica 2 is elected, and commits other entries at the same indexes.', 'timeout 2', IDLE, 'propose 2 "x=3"', IDLE],
       ['Replica 3 takes over. It assumes that all followers have its log, until they reject a request.', 'crash 2', 'restart 2', 'timeout 3', IDLE],
-      ['Replica 1 is reconnected. Each AppendEntries names the entry before the new ones. Replica 1 lacks 3@2, so it rejects the request, and steps down because of the later term.', 'heal 1', 'heartbeat 3', ...ROUND_TRIP],
+      ['Replica 1 is reconnected. Each AppendEntries names the entry before the new ones. Replica 1 lacks entry 3 of term 2 (3@2), so it rejects the request, and steps down because of the later term.', 'heal 1', 'heartbeat 3', ...ROUND_TRIP],
       ['The leader retries from 1@1, on which the logs agree. Replica 1 replaces its conflicting entries.', ...ROUND_TRIP],
     ],
     conclusion: 'The logs match again. The writes x=1 and x=2 are gone, but their clients were never told that they had succeeded.',

@@ -6,7 +6,8 @@ use crate::host::Host;
 use crate::transcript;
 use crate::world::World;
 
-/// The state of a replica. For a replica that has crashed, it is the state on its disk.
+/// The state of a replica, including writes that are not durable yet. For a replica that has
+/// crashed, it is the state on its disk.
 pub struct ReplicaView {
     /// The replica's ID.
     pub id: u64,
@@ -58,7 +59,7 @@ impl World {
         self.hosts.iter().map(|(id, host)| replica(*id, host)).collect()
     }
 
-    /// Returns the pending messages, link by link.
+    /// Returns the pending messages, link by link. New rounds of reads get their numbers here.
     pub fn messages(&mut self) -> Vec<MessageView> {
         let mut messages = Vec::new();
         for (&(from, to), queue) in &self.links {

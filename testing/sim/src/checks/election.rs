@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use littleraft_core::message::{Body, VoteKind};
-use littleraft_core::{MemberId, Message, State};
+use littleraft_core::{HardState, MemberId, Message, ReplicaId, State};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};
@@ -72,4 +72,18 @@ impl Election {
             format!("{id:?} is leader of term {term} without a majority of votes")
         })
     }
+}
+
+/// Checks that a replica votes at most once per term, even across restarts (Raft §5.2).
+pub(super) fn check_vote(
+    id: ReplicaId,
+    before: HardState,
+    after: HardState,
+) -> Result<(), Violation> {
+    let keeps_vote = before.voted_for.is_none() || after.voted_for == before.voted_for;
+    let holds = after.current_term > before.current_term
+        || (after.current_term == before.current_term && keeps_vote);
+    ensure(holds, "one vote per term", || {
+        format!("hard state of {id} changed from {before:?} to {after:?}")
+    })
 }

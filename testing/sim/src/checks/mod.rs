@@ -205,7 +205,7 @@ impl Checks {
         }
         self.coverage_points.record_write(step, replica);
         if let Some(write) = step.write {
-            persistence::check_vote(step, replica.logical.hard_state, write.hard_state)?;
+            election::check_vote(step.id, replica.logical.hard_state, write.hard_state)?;
             self.matching.check_write(step, &replica.logical, write)?;
             replica.logical.apply(write);
             members.extend(write.entries.iter().filter_map(Entry::membership));

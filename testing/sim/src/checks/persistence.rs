@@ -1,10 +1,9 @@
-//! Checks that replicas persist before replying: any state that a message reports must already be
-//! on the sender's disk.
+//! Checks that replicas persist before replying: the vote, the term and the length of the log that
+//! a message reports must already be on the sender's disk. `durability.rs` checks the entries.
 
+use littleraft_core::Message;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
-use littleraft_core::{HardState, Message};
 
-use super::Step;
 use super::image::LogImage;
 use crate::report::{Violation, ensure};
 
@@ -17,20 +16,6 @@ pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation>
             "{premature:?} was sent before the state it depends on was durable: the disk had \
              only {hard_state:?} and a log up to {last}"
         )
-    })
-}
-
-/// Checks that a replica votes at most once per term, even across restarts (Raft §5.2).
-pub(super) fn check_vote(
-    step: &Step<'_>,
-    before: HardState,
-    after: HardState,
-) -> Result<(), Violation> {
-    let is_first = before.voted_for.is_none() || after.voted_for == before.voted_for;
-    let holds = after.current_term > before.current_term
-        || after.current_term == before.current_term && is_first;
-    ensure(holds, "one vote per term", || {
-        format!("hard state of {} changed from {before:?} to {after:?}", step.id)
     })
 }
 

@@ -2,21 +2,24 @@
 
 use littleraft_core::{Member, MemberId, Membership, Role};
 
-/// Returns the data directories that vote before the change in progress.
+/// Stands for the directory of a member that has not reported one, and equals no real directory.
+const UNKNOWN_DIRECTORY: u64 = 0;
+
+/// Returns the voters before the change in progress, each with the ID of its data directory.
 pub(super) fn old_voters(membership: &Membership) -> impl Iterator<Item = MemberId> {
     membership
         .members
         .iter()
         .filter(|member| member.role == Some(Role::Voter))
-        .map(|member| MemberId::new(member.id, member.directory_id.unwrap_or(0)))
+        .map(|member| MemberId::new(member.id, member.directory_id.unwrap_or(UNKNOWN_DIRECTORY)))
 }
 
-/// Returns the data directories that vote after the change in progress.
+/// Returns the voters after the change in progress.
 pub(super) fn new_voters(membership: &Membership) -> impl Iterator<Item = MemberId> {
     let directory = |member: &Member| {
         let promoted = member.replacement.filter(|new| new.is_promoted);
         let directory_id = promoted.map(|new| new.directory_id).or(member.directory_id);
-        MemberId::new(member.id, directory_id.unwrap_or(0))
+        MemberId::new(member.id, directory_id.unwrap_or(UNKNOWN_DIRECTORY))
     };
     membership.members.iter().filter(|member| member.next_role == Some(Role::Voter)).map(directory)
 }

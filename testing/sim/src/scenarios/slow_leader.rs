@@ -21,7 +21,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = leader_of_full_voters(world)? else {
         return Ok(());
     };
-    // After an election that differing timeouts have caused, a priority may move leadership.
+    // A priority could move leadership, which would look like an unstable leader.
     if preferred_voter(world).is_some() {
         return Ok(());
     }
@@ -62,7 +62,7 @@ fn await_replacement(world: &mut World<'_, impl Simulated>, slow: u64) -> Result
     let until = world.now + PERIOD;
     while world.leader().is_none_or(|leader| leader == slow) {
         world.ensure(world.now < until, "slow leader is replaced", || {
-            format!("{slow} is still the leader")
+            format!("{slow} is slow, but the leader is {:?}", world.leader())
         })?;
         write_and_wait(world)?;
     }

@@ -35,7 +35,7 @@ impl Layout {
         }
     }
 
-    /// Returns whether there is one initial member, without which the others keep a quorum.
+    /// Returns whether the cluster has grown from one member, and keeps a quorum without it.
     pub(crate) fn tolerates_losing_founder(self) -> bool {
         self.origin == Origin::Grown && self.size >= 3
     }

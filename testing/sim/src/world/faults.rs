@@ -14,14 +14,14 @@ use crate::host::stall::Stall;
 use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {
-    /// Injects a fault that lasts until [`end_faults`](Self::end_faults), or until a restart.
+    /// Injects a fault that lasts until [`end_faults`](Self::end_faults). A kill lasts until the
+    /// host is started again.
     pub(crate) fn inject_lasting_fault(&mut self, id: u64, kind: Fault) {
         match kind {
             Fault::Pause => self.stall(id).is_paused = true,
             Fault::HungDisk => self.stall(id).disk_hangs = true,
             Fault::Kill => {
-                self.crash(id);
-                self.hosts[&id].disk.restart_process();
+                self.kill_process(id);
                 let is_start = |event: &SimEvent| matches!(event, SimEvent::Start(of) if *of == id);
                 self.queue.cancel(is_start);
             }
@@ -36,9 +36,13 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn kill(&mut self, id: u64) {
+        self.kill_process(id);
+        self.restart_later(id);
+    }
+
+    fn kill_process(&mut self, id: u64) {
         self.crash(id);
         self.hosts[&id].disk.restart_process();
-        self.restart_later(id);
     }
 
     pub(crate) fn cut_power(&mut self, id: u64) {
@@ -84,13 +88,13 @@ impl<M: Simulated> World<'_, M> {
 
     /// Partitions the replicas in `ours` from the other replicas, and schedules the end of the
     /// partition.
-    pub(crate) fn partition(&mut self, ours: &BTreeSet<u64>, after: u64) {
+    pub(crate) fn partition(&mut self, ours: &BTreeSet<u64>, duration: u64) {
         let others = self.hosts.keys().filter(|id| !ours.contains(id));
         for other in others {
             self.network.separate(*other, ours.iter().copied());
         }
         for &id in ours {
-            self.enqueue(after, SimEvent::EndFaults(id));
+            self.enqueue(duration, SimEvent::EndFaults(id));
         }
     }
 
@@ -112,7 +116,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn replace_disk(&mut self, id: u64, disk: SimDisk) {
-        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        let host = self.host(id);
         host.disk = disk;
         host.durable.forget();
     }
@@ -158,12 +162,11 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn end_all_faults(&mut self) {
-        self.log_event("all faults are repaired".into());
+        self.log_event("all faults have ended".into());
         self.environment = self.environment.calm();
         self.faults.isolate_leaders_until = 0;
-        // Cancel scheduled repairs, because they would prematurely end the faults that later
-        // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
-        // repair.
+        // A scheduled `EndFaults` would prematurely end the faults that later scenarios inject. The
+        // other events belong to a fault that is being set up, and would schedule one.
         let is_cancelled = |event: &SimEvent| {
             let is_fault = matches!(event, SimEvent::IsolateLeader(_) | SimEvent::Isolate(_));
             is_fault || matches!(event, SimEvent::EndFaults(_) | SimEvent::RequestTo(_))

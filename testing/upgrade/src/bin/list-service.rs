@@ -38,8 +38,11 @@ impl StateMachine for List {
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = env::args().collect();
-    let (id, dir): (u64, _) = (arguments[1].parse()?, &arguments[2]);
-    let addresses = arguments[3..].iter().map(|port| format!("127.0.0.1:{port}"));
+    let [_, id, dir, ports @ ..] = &arguments[..] else {
+        return Err("usage: list-service ID DIR PORT...".into());
+    };
+    let id: u64 = id.parse()?;
+    let addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
     let members: Vec<(u64, String)> = (1..).zip(addresses).collect();
     let snapshots = Snapshots::default();
     let Ok(count) = env::var("GROUP_COUNT") else {
@@ -54,7 +57,8 @@ fn main() -> Result<()> {
         serve(|_| Ok(replica.clone()), &snapshots)?;
         return Ok(replica.stop().wait()?);
     };
-    let options = Options::new(id, &members[id as usize - 1].1, dir);
+    let (_, address) = members.iter().find(|member| member.0 == id).ok_or("the ID has no port")?;
+    let options = Options::new(id, address, dir);
     #[cfg(feature = "secrets")]
     let options = {
         let mut options = options;
@@ -106,9 +110,8 @@ fn serve(replica: impl Fn(u64) -> Result<Replica<List>>, snapshots: &Snapshots) 
     for line in io::stdin().lines() {
         let line = line?;
         let words: Vec<&str> = line.split(' ').collect();
-        let group = words[0].parse()?;
-        let response = execute(&replica(group)?, &words[1..], snapshots);
-        println!("{}", response.unwrap_or_else(|error| json!({ "error": error.to_string() })));
+        let respond = || execute(&replica(words[0].parse()?)?, &words[1..], snapshots);
+        println!("{}", respond().unwrap_or_else(|error| json!({ "error": error.to_string() })));
     }
     Ok(())
 }

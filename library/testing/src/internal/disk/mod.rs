@@ -21,7 +21,7 @@ use super::random::{Random, mix};
 /// The unit in which a write is atomic.
 pub const SECTOR_BYTES: usize = 512;
 /// The directory for the state machine's files.
-pub const STATE_DIR: &str = "machine";
+pub const STATE_DIR: &str = "state";
 /// The data directory. It is absolute, so that the path of the outer member file does not depend on
 /// the working directory.
 pub const LOG_DIR: &str = "/replica";
