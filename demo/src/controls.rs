@@ -16,7 +16,7 @@ pub enum Action {
     Pause { replica: String },
     Resume { replica: String },
     CutOff { replica: String },
-    Mend { replica: String },
+    Reconnect { replica: String },
     Replace { replica: String },
     Add,
     Put { key: String, value: String },
@@ -74,7 +74,7 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
             cluster.set_partitioned(id, true)?;
             announce(cluster, id, true, "was partitioned", "已与其他副本断开")
         }
-        Action::Mend { replica } => {
+        Action::Reconnect { replica } => {
             let id = find_in(cluster, &replica, Condition::CutOff)?;
             cluster.set_partitioned(id, false)?;
             announce(cluster, id, false, "was reconnected", "已恢复连接")

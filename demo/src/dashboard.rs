@@ -54,7 +54,7 @@ impl Peers for Replicas {
             };
         }
         frame.replicas.retain(|replica| {
-            replica.part != MemberRole::None || replica.condition != Condition::Down
+            replica.role != MemberRole::None || replica.condition != Condition::Down
         });
     }
 }
@@ -73,7 +73,9 @@ async fn act(State(cluster): Shared, Json(action): Json<Action>) -> (StatusCode,
 async fn put(State(cluster): Shared, Path(key): Path<String>, value: String) -> TextResult {
     let id = cluster.next_healthy().map_err(unavailable)?;
     let index = cluster.client.put(id, &key, &value).await;
-    Ok(format!("OK, log index {}\n", index.map_err(unavailable)?))
+    let unknown =
+        |error| (StatusCode::GATEWAY_TIMEOUT, format!("{error}; the outcome is unknown\n"));
+    Ok(format!("OK, log index {}\n", index.map_err(unknown)?))
 }
 
 async fn lookup(State(cluster): Shared, Path(key): Path<String>) -> TextResult {

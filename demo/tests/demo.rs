@@ -79,7 +79,7 @@ impl Running {
                 continue;
             };
             let frame: Frame = serde_json::from_str(json).unwrap();
-            let voters = frame.replicas.iter().filter(|replica| replica.part == MemberRole::Voter);
+            let voters = frame.replicas.iter().filter(|replica| replica.role == MemberRole::Voter);
             let shown: Vec<_> = voters.map(|replica| (&*replica.id, replica.condition)).collect();
             if frame.time > since && shown == expected && shown.len() == frame.replicas.len() {
                 return;
@@ -114,7 +114,7 @@ fn buttons_break_and_replace_replicas() {
     let demo = Running::start();
     demo.request("POST /keys/greeting", "hello");
     for (action, condition, undo) in
-        [("pause", Paused, "resume"), ("cut-off", CutOff, "mend"), ("kill", Down, "start")]
+        [("pause", Paused, "resume"), ("cut-off", CutOff, "reconnect"), ("kill", Down, "start")]
     {
         demo.await_replicas(&[("1", Runs), ("2", Runs), ("3", Runs)]);
         demo.click(action, "2");
@@ -140,7 +140,7 @@ fn partitioned_replica_loses_its_leader() {
     demo.await_replicas(&["1", "2", "3"].map(|id| (id, Condition::Runs)));
     demo.click("cut-off", "2");
     until("replica 2 to lose its leader", || !has_leader());
-    demo.click("mend", "2");
+    demo.click("reconnect", "2");
     until("replica 2 to find the leader", has_leader);
 }
 

@@ -33,7 +33,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, intervalMs 
       pause: () => set('paused'),
       resume: () => set(undefined),
       'cut-off': () => set('cut-off'),
-      mend: () => set(undefined),
+      reconnect: () => set(undefined),
       add: () => { cluster.size = (cluster.size ?? 3) + 1; },
       put: () => { cluster.keys = { ...cluster.keys, [key]: value }; },
       get: () => ({ value: cluster.keys?.[key] ?? null }),

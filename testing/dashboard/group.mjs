@@ -23,7 +23,7 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
     const log = { written, flushed: written - (at === leaderIndex ? 4 : 2), committed: written - 9, applied: written - 12 };
     const followers = running.filter(other => other !== at).map(other => ({ id: idOf(other), flushed: entries - (behind[other] ?? 0) - 2, behind: (behind[other] ?? 0) + 2, round_trip: 0.41 + other }));
     return {
-      id: idOf(at), name: name(at), state: at === leaderIndex ? 'leader' : leaderIndex === -1 && at === running[0] ? 'candidate' : 'follower', part: 'voter',
+      id: idOf(at), name: name(at), state: at === leaderIndex ? 'leader' : leaderIndex === -1 && at === running[0] ? 'candidate' : 'follower', role: 'voter',
       condition: condition(at), term, leader: leaderIndex >= 0 ? idOf(leaderIndex) : undefined, log,
       ...(at === leaderIndex ? { followers, figures } : { timer: { elapsed: (time / 3) % 180, timeout: 300 + 40 * at } }),
     };

@@ -37,7 +37,7 @@ test('every verdict has a severity and a sentence', () => {
 test('every fault is listed, and has a sentence', () => {
   for (const variant of variantsOf('Fault')) {
     const kind = variant.replace(/[A-Z]/g, letter => `-${letter.toLowerCase()}`);
-    const leader = { id: '1', name: '1', part: 'voter', state: 'leader', condition: 'runs', faults: [kind] };
+    const leader = { id: '1', name: '1', role: 'voter', state: 'leader', condition: 'runs', faults: [kind] };
     assert.deepEqual(problemsOf({ replicas: [leader] }).map(problem => problem.kind), [kind]);
     assert.match(languages.en.problem[kind]('1'), /^Replica 1/);
   }

@@ -90,7 +90,7 @@ pub struct Replica {
     /// The Raft state.
     pub state: State,
     /// The membership role.
-    pub part: MemberRole,
+    pub role: MemberRole,
     /// The condition of the process.
     pub condition: Condition,
     /// The last time at which a silent replica has responded, if that is known.

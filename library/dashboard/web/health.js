@@ -14,7 +14,7 @@ export const levels = {
 /** Lists the problems of the members in a frame. */
 export function problemsOf(frame) {
   const leader = leaderOf(frame);
-  const members = frame.replicas.filter(({ part, condition }) => part !== 'none' && condition !== 'unknown');
+  const members = frame.replicas.filter(({ role, condition }) => role !== 'none' && condition !== 'unknown');
   return members.flatMap(replica => {
     const follower = leader?.followers?.find(({ id }) => id === replica.id);
     const kinds = [replica.condition !== 'runs' && replica.condition, ...faultsOf(replica, leader), lagOf(follower)];

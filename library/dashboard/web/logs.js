@@ -15,7 +15,7 @@ export function visibleRange(frame) {
   const to = Math.max(0, ...logs.map(({ written }) => written));
   // Widen the index range to include running replicas that are lagging. The log of a replica that
   // is down may end before the start of the range.
-  const running = frame.replicas.filter(({ condition, part, is_inferred }) => condition === 'runs' && part !== 'none' && !is_inferred);
+  const running = frame.replicas.filter(({ condition, role, is_inferred }) => condition === 'runs' && role !== 'none' && !is_inferred);
   const positions = running.map(({ log }) => Math.min(log.applied, log.flushed));
   const lag = to - Math.min(to, ...positions);
   let size = SIZE_MIN;

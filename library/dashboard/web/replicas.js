@@ -34,7 +34,7 @@ function Row({ replica, leader, range, act }) {
   const isRunning = replica.condition === 'runs';
   const isPaused = isRunning && replica.faults?.some(kind => kind === 'diverged' || kind === 'apply-paused');
   const follower = leader?.followers?.find(({ id }) => id === replica.id);
-  const state = [words.parts[replica.part], isRunning ? words.states[replica.state] : words.conditions[replica.condition]];
+  const state = [words.roles[replica.role], isRunning ? words.states[replica.state] : words.conditions[replica.condition]];
   return html`
     <tr role="row" class=${isRunning ? replica.state : replica.condition}>
       <th role="rowheader" scope="row" class="replica">${replica.name}</th>
@@ -51,7 +51,7 @@ function Row({ replica, leader, range, act }) {
 function lag(words, follower) {
   if (follower.gets_snapshot) return words.snapshot;
   if (follower.behind === undefined) return null;
-  return follower.behind ? words.behind(number(follower.behind)) : words.level;
+  return follower.behind ? words.behind(number(follower.behind)) : words.upToDate;
 }
 
 /**
@@ -62,13 +62,15 @@ function Actions({ replica, leader, act }) {
   const words = useWords();
   const { condition, name, is_isolated: isIsolated } = replica;
   const isAlive = condition !== 'down';
+  const isPaused = condition === 'paused';
+  const isResponding = condition === 'runs' || condition === 'cut-off';
   const buttons = [
-    [isAlive ? 'kill' : 'start', false],
-    [condition === 'paused' ? 'resume' : 'pause', isIsolated || !['runs', 'cut-off', 'paused'].includes(condition)],
-    [isIsolated ? 'mend' : 'cut-off', !isIsolated && !['runs', 'cut-off'].includes(condition)],
-    ['replace', !leader || !(isIsolated || ['down', 'paused'].includes(condition))],
+    { action: isAlive ? 'kill' : 'start', isEnabled: true },
+    { action: isPaused ? 'resume' : 'pause', isEnabled: !isIsolated && (isResponding || isPaused) },
+    { action: isIsolated ? 'reconnect' : 'cut-off', isEnabled: isIsolated || isResponding },
+    { action: 'replace', isEnabled: leader && (isIsolated || !isAlive || isPaused) },
   ];
-  return buttons.map(([action, isDisabled], at) => html`
-    <${Button} key=${at} isDisabled=${isDisabled} title=${words.actionTitles[action]} aria-label="${words.actions[action]} ${name}"
+  return buttons.map(({ action, isEnabled }, at) => html`
+    <${Button} key=${at} isDisabled=${!isEnabled} title=${words.actionTitles[action]} aria-label="${words.actions[action]} ${name}"
       onClick=${() => act({ action, replica: name })}>${words.actions[action]}<//>`);
 }

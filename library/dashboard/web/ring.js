@@ -63,11 +63,11 @@ export function Node({ replica, layout, hidesTimer }) {
   const { radius } = layout;
   const isRunning = replica.condition === 'runs';
   const state = isRunning ? words.states[replica.state] : words.conditions[replica.condition];
-  const role = words.parts[replica.part];
-  const detail = role && replica.part !== 'voter' ? `${role}${isRunning ? '' : ` · ${state}`}` : state;
+  const role = words.roles[replica.role];
+  const detail = role && replica.role !== 'voter' ? `${role}${isRunning ? '' : ` · ${state}`}` : state;
   const first = up ? -radius - 27 : radius + 22;
   return html`
-    <g class="node ${isRunning ? replica.state : replica.condition} ${replica.part}" transform="translate(${x} ${y})">
+    <g class="node ${isRunning ? replica.state : replica.condition} ${replica.role}" transform="translate(${x} ${y})">
       <title>${replica.name}: ${detail}, ${words.term} ${termOf(replica)}</title>
       <circle class="body" r=${radius} />
       ${isRunning && replica.timer && !hidesTimer && html`<${TimerArc} timer=${replica.timer} radius=${radius + 5} />`}

@@ -71,7 +71,8 @@ function Change({ history, frame, choose }) {
   const change = lastChange(history, frame);
   if (!change?.why.length) return null;
   const { before, after } = change;
-  const title = after ? words.leaderWhy(before && before.id !== after.id && before.name, after.name) : words.noLeaderWhy;
+  const previousLeader = before?.id === after?.id ? null : before?.name;
+  const title = after ? words.leaderWhy(previousLeader, after.name) : words.noLeaderWhy;
   return html`
     <section class="change" aria-labelledby="change">
       <h2 id="change">${title}</h2>

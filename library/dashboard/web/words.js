@@ -70,7 +70,7 @@ const en = {
   majorityNow: 'now',
 
   states: { leader: 'leader', follower: 'follower', candidate: 'candidate', 'pre-candidate': 'pre-candidate' },
-  parts: { voter: '', learner: 'learner', witness: 'witness', none: 'not a member' },
+  roles: { voter: '', learner: 'learner', witness: 'witness', none: 'not a member' },
   conditions: { runs: 'running', silent: 'unreachable', unknown: 'unknown', starts: 'starting', joining: 'joining', paused: 'paused', 'cut-off': 'partitioned', down: 'down' },
   term: 'term',
   group: 'Cluster',
@@ -88,7 +88,7 @@ const en = {
   farBehind: n => `${n} entries before this range`,
   emptyLog: 'empty',
   noReport: 'not reported',
-  level: 'up to date',
+  upToDate: 'up to date',
   roundTrip: time => `round trip ${time}`,
   electionTimeout: time => `timeout ${time}`,
   stagesTitle: "A write is safe once it is committed",
@@ -118,11 +118,11 @@ const en = {
   later: 'Later',
   now: 'Back to live',
 
-  actions: { kill: 'Kill', start: 'Start', pause: 'Pause', resume: 'Resume', 'cut-off': 'Isolate', mend: 'Reconnect', replace: 'Replace' },
+  actions: { kill: 'Kill', start: 'Start', pause: 'Pause', resume: 'Resume', 'cut-off': 'Isolate', reconnect: 'Reconnect', replace: 'Replace' },
   add: 'Add a replica',
   actionTitles: {
     kill: 'Kill the process (SIGKILL)', start: 'Restart the process', pause: 'Suspend the process (SIGSTOP)', resume: 'Resume the process (SIGCONT)',
-    'cut-off': 'Drop all messages to and from other replicas', mend: 'End the network partition', replace: 'Remove this replica and add a new, empty one',
+    'cut-off': 'Drop all messages to and from other replicas', reconnect: 'End the network partition', replace: 'Remove this replica and add a new, empty one',
   },
   actionsWhy: 'Pause suspends the process but keeps its connections open. Isolate drops all its peer messages. Replace swaps a failed replica for a new one.',
   failed: 'The server is not responding.',
@@ -194,7 +194,7 @@ const zh = {
   majorityNow: '现在',
 
   states: { leader: '领导者', follower: '跟随者', candidate: '候选者', 'pre-candidate': '预候选者' },
-  parts: { voter: '', learner: '学习者', witness: '见证者', none: '不是成员' },
+  roles: { voter: '', learner: '学习者', witness: '见证者', none: '不是成员' },
   conditions: { runs: '运行中', silent: '没有应答', unknown: '未知', starts: '正在启动', joining: '正在加入', paused: '已暂停', 'cut-off': '已断开', down: '停机' },
   term: '任期',
   group: '集群',
@@ -212,7 +212,7 @@ const zh = {
   farBehind: n => `在这一段之前 ${n} 条`,
   emptyLog: '空',
   noReport: '没有报告',
-  level: '与领导者一致',
+  upToDate: '与领导者一致',
   roundTrip: time => `往返 ${time}`,
   electionTimeout: time => `超时 ${time}`,
   stagesTitle: '写入提交以后才安全',
@@ -242,11 +242,11 @@ const zh = {
   later: '更晚',
   now: '回到现在',
 
-  actions: { kill: '杀死', start: '启动', pause: '暂停', resume: '继续', 'cut-off': '断开', mend: '接通', replace: '替换' },
+  actions: { kill: '杀死', start: '启动', pause: '暂停', resume: '继续', 'cut-off': '断开', reconnect: '接通', replace: '替换' },
   add: '增加一个副本',
   actionTitles: {
     kill: '立即结束进程', start: '重新启动进程', pause: '让进程停一会儿', resume: '让进程继续运行',
-    'cut-off': '不让任何消息进出', mend: '重新让消息通过', replace: '移除它，并加入一个新的空副本',
+    'cut-off': '不让任何消息进出', reconnect: '重新让消息通过', replace: '移除它，并加入一个新的空副本',
   },
   actionsWhy: '暂停：进程停住，连接还在。断开：消息进不去，也出不来。替换：副本停机之后，由一个新的副本接替。',
   failed: '服务器没有应答。',

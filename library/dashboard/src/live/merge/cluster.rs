@@ -106,7 +106,7 @@ impl ClusterState {
         let replicas = ids.into_iter().map(|id| Replica {
             id: id.clone(),
             name: id.clone(),
-            part: members.get(id).copied().unwrap_or(MemberRole::None),
+            role: members.get(id).copied().unwrap_or(MemberRole::None),
             ..self.replica(id, has_peers)
         });
         let mut replicas: Vec<Replica> = replicas.collect();
@@ -199,7 +199,7 @@ fn mark_cut_off(replicas: &mut [Replica]) {
     let followers = leader.followers.iter().map(|follower| &follower.id);
     let connected: Vec<String> = followers.chain([&leader.id]).cloned().collect();
     for replica in replicas {
-        let is_member = replica.part != MemberRole::None;
+        let is_member = replica.role != MemberRole::None;
         if is_member && replica.condition == Condition::Runs && !connected.contains(&replica.id) {
             replica.condition = Condition::CutOff;
         }

@@ -54,11 +54,11 @@ fn verdict(health: &Health, replicas: &[Replica]) -> Verdict {
 }
 
 fn members(replicas: &[Replica]) -> impl Iterator<Item = &Replica> {
-    replicas.iter().filter(|replica| replica.part != MemberRole::None)
+    replicas.iter().filter(|replica| replica.role != MemberRole::None)
 }
 
 fn count_voters(replicas: &[Replica], is_counted: impl Fn(Condition) -> bool) -> usize {
-    let voters = members(replicas).filter(|member| member.part != MemberRole::Learner);
+    let voters = members(replicas).filter(|member| member.role != MemberRole::Learner);
     voters.filter(|voter| is_counted(voter.condition)).count()
 }
 
@@ -129,7 +129,7 @@ mod tests {
     fn every_member_must_report_to_be_healthy() {
         assert_eq!(verdict_after(|replicas| replicas[2].is_inferred = true), Verdict::Partial);
         let verdict = verdict_after(|replicas| {
-            replicas[2].part = MemberRole::Learner;
+            replicas[2].role = MemberRole::Learner;
             replicas[2].condition = Silent;
         });
         assert_eq!(verdict, Verdict::Faulty);
