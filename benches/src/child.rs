@@ -14,7 +14,6 @@ use std::{env, thread};
 
 use clap::Parser;
 use littleraft::config::Config;
-use littleraft::disk::{Disk, DiskFile, DiskLock, RealDisk};
 use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
@@ -25,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::delayed::Delayed;
+use crate::disk::ObservedDisk;
 use crate::figures::median;
 use crate::flood::{SLOW_APPLY, SLOW_COMMAND, flood, light_load};
 use crate::transfer::transfer_snapshot;
@@ -122,10 +122,14 @@ fn serve(Arguments { id, members, dir, witness, idle, round_trip }: Arguments) {
     if let Some(round_trip) = round_trip.map(Duration::from_millis) {
         builder = builder.cluster(Delayed::new(TcpCluster::new(Vec::new(), None), round_trip));
     }
+    let counted = syncs.clone();
+    let count_sync = move || {
+        counted.fetch_add(1, Relaxed);
+    };
     let replica = builder
         .config(config)
         .data_dir(dir)
-        .disk(CountingDisk(syncs.clone()))
+        .disk(ObservedDisk::new(count_sync))
         .start(|| Counter(0))
         .expect("replica should start");
     let has_load = Arc::new(AtomicBool::new(false));
@@ -357,81 +361,5 @@ impl RawStateMachine for Counter {
         snapshot.read_exact(&mut bytes)?;
         self.0 = u64::from_le_bytes(bytes);
         Ok(())
-    }
-}
-
-/// A wrapper around the real disk that counts file syncs.
-struct CountingDisk(Arc<AtomicU64>);
-
-struct CountingFile {
-    file: Arc<dyn DiskFile>,
-    syncs: Arc<AtomicU64>,
-}
-
-impl CountingDisk {
-    fn wrap(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        let syncs = self.0.clone();
-        Arc::new(CountingFile { file, syncs })
-    }
-}
-
-impl Disk for CountingDisk {
-    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        RealDisk.open(path).map(|file| self.wrap(file))
-    }
-    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        RealDisk.create(path).map(|file| self.wrap(file))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        RealDisk.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
-    }
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        RealDisk.list(dir)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        RealDisk.sync_dir(dir)
-    }
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        RealDisk.create_dir(dir)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        RealDisk.lock(path)
-    }
-    fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        RealDisk.free_bytes(dir)
-    }
-    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
-        RealDisk.device(path)
-    }
-    fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
-        RealDisk.read_file(path, limit)
-    }
-    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
-        RealDisk.remove_dir(dir)
-    }
-}
-
-impl DiskFile for CountingFile {
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.file.write_at(bytes, offset)
-    }
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(buffer, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.syncs.fetch_add(1, Relaxed);
-        self.file.sync_data()
-    }
-    fn reserve(&self, bytes: u64) -> io::Result<()> {
-        self.file.reserve(bytes)
-    }
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
-    fn is_at(&self, path: &Path) -> io::Result<bool> {
-        self.file.is_at(path)
     }
 }

@@ -4,6 +4,7 @@
 mod child;
 mod cluster;
 mod delayed;
+mod disk;
 mod figures;
 mod flags;
 mod flood;
@@ -14,6 +15,7 @@ mod transfer;
 
 pub use child::{Counter, MemberStatus, WriteStats, run_replica_if_child};
 pub use cluster::{Cluster, Member};
+pub use disk::ObservedDisk;
 pub use figures::{Spread, median};
 pub use flags::{Flags, parse_seconds};
 pub use flood::Outcomes;

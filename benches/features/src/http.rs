@@ -53,6 +53,6 @@ async fn send(stream: &mut BufReader<TcpStream>, (head, body): Request) -> Resul
         return Err(format!("{head} has failed: {response}").into());
     }
     let length = response.lines().find_map(|line| line.strip_prefix("content-length: "));
-    stream.read_exact(&mut vec![0; length.unwrap_or("0").parse()?]).await?;
+    stream.read_exact(&mut vec![0; length.ok_or("the response has no length")?.parse()?]).await?;
     Ok(())
 }

@@ -121,7 +121,7 @@ func (h groupHost) retryWrite(group, failedHost uint64) {
 		if leader := h.leader(group); leader != 0 && leader != failedHost && h.write(group, time.Second) == nil {
 			return
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(backoff)
 	}
 }
 

@@ -5,6 +5,8 @@ package main
 import (
 	"crypto/rand"
 	"fmt"
+	"io"
+	"log"
 	"os"
 	"slices"
 	"strconv"
@@ -12,35 +14,51 @@ import (
 	"time"
 )
 
+// backoff is the pause after a failed write, as in the Rust drivers.
+const backoff = 20 * time.Millisecond
+
 type replica interface {
 	isLeader() bool
 	write(command []byte) error
 }
 
 func main() {
-	if os.Args[1] == "groups" {
+	if len(os.Args) > 1 && os.Args[1] == "groups" {
 		serveGroups(os.Args[2:])
 		return
 	}
-	library, id, dir, addresses := os.Args[1], must(strconv.Atoi(os.Args[2])), os.Args[3], os.Args[4:]
 	start := map[string]func(int, string, []string) replica{"hashicorp": startHashicorp, "dragonboat": startDragonboat}
+	if len(os.Args) < 5 || start[os.Args[1]] == nil {
+		log.Fatal("usage: counter hashicorp|dragonboat ID DIR ADDRESS...")
+	}
+	library, id, dir, addresses := os.Args[1], must(strconv.Atoi(os.Args[2])), os.Args[3], os.Args[4:]
 	r := start[library](id, dir, addresses)
 	for {
-		var clients, size, pause, millis int
-		if _, err := fmt.Scan(&clients, &size, &pause, &millis); err != nil {
+		var clients, size int
+		var pause, period uint64
+		if _, err := fmt.Scan(&clients, &size, &pause, &period); err == io.EOF {
 			return
+		} else if err != nil {
+			log.Fatal(err)
 		}
 		command := make([]byte, size)
 		rand.Read(command)
 		request := func(int) error { return r.write(slices.Clone(command)) }
-		latencies := measure(request, clients, time.Duration(pause)*time.Millisecond, time.Duration(millis)*time.Millisecond)
-		slices.Sort(latencies)
-		median := append(latencies, 0)[len(latencies)/2]
-		fmt.Printf("[%t, %d, %f]\n", r.isLeader(), len(latencies), median.Seconds())
+		latencies := measure(request, clients, milliseconds(pause), milliseconds(period))
+		fmt.Printf("[%t, %d, %f]\n", r.isLeader(), len(latencies), median(latencies).Seconds())
 	}
 }
 
-// measure returns the latencies of the requests that succeed in the second of two periods.
+func median(latencies []time.Duration) time.Duration {
+	if len(latencies) == 0 {
+		return 0
+	}
+	slices.Sort(latencies)
+	return latencies[len(latencies)/2]
+}
+
+// measure returns the latencies of the requests that succeed in one period, after a warm-up of
+// the same length.
 func measure(request func(client int) error, clients int, pause, period time.Duration) []time.Duration {
 	start, latencies := time.Now(), make([][]time.Duration, clients)
 	var group sync.WaitGroup
@@ -50,8 +68,8 @@ func measure(request func(client int) error, clients int, pause, period time.Dur
 				time.Sleep(pause * time.Duration(client) / time.Duration(clients))
 				sent := time.Now()
 				if request(client) != nil {
-					time.Sleep(20 * time.Millisecond)
-				} else if time.Since(start)/period == 1 {
+					time.Sleep(backoff)
+				} else if elapsed := time.Since(start); period <= elapsed && elapsed < 2*period {
 					latencies[client] = append(latencies[client], time.Since(sent))
 				}
 			}

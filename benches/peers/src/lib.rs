@@ -103,7 +103,7 @@ async fn write_repeatedly(
         }
         let sent = Instant::now();
         if !client.write(command.clone()).await {
-            sleep(Duration::from_millis(20)).await;
+            sleep(groups::BACKOFF).await;
         } else if measured.contains(&Instant::now()) {
             latencies.push(sent.elapsed());
         }

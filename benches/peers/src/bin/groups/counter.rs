@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::State;
 use littleraft::{Context, Replica};
+use littleraft_benches::ObservedDisk;
 use littleraft_groups::Groups;
 use littleraft_peers::Client;
 use littleraft_peers::groups::{COMMAND, load, measured_period};
 use serde_json::{Value, json};
 
-use crate::slow_disk::SlowDisk;
 use crate::{Host, Result, serve};
 
 const FLOOD_BACKOFF: Duration = Duration::from_millis(100);
@@ -52,7 +52,8 @@ impl RawStateMachine for Counter {
 }
 
 pub async fn run(host: &Host, sync_delay: Duration) -> Result<()> {
-    let disk = (!sync_delay.is_zero()).then(|| Arc::new(SlowDisk { sync_delay }) as _);
+    let slow_disk = ObservedDisk::new(move || thread::sleep(sync_delay));
+    let disk = (!sync_delay.is_zero()).then(|| Arc::new(slow_disk) as _);
     let groups = Groups::start_with_disk(host.options(), disk, |_, builder| {
         builder.start(Counter::default)
     })?;

@@ -2,7 +2,6 @@
 
 mod counter;
 mod ledger;
-mod slow_disk;
 mod tenants;
 
 use std::path::PathBuf;

@@ -1,29 +1,33 @@
-//! The real disk, with slower syncs.
+//! The real disk, with a callback that counts or delays its syncs.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-use std::{io, thread};
 
 use littleraft::disk::{Disk, DiskFile, DiskLock, RealDisk};
 
-pub struct SlowDisk {
-    /// The time that is added to each sync of a file or a directory.
-    pub sync_delay: Duration,
+/// The real disk, which calls a function before each sync of a file or a directory.
+pub struct ObservedDisk {
+    before_sync: Arc<dyn Fn() + Send + Sync>,
 }
 
-struct SlowFile {
+struct ObservedFile {
     file: Arc<dyn DiskFile>,
-    sync_delay: Duration,
+    before_sync: Arc<dyn Fn() + Send + Sync>,
 }
 
-impl SlowDisk {
+impl ObservedDisk {
+    /// Creates a disk with this function.
+    pub fn new(before_sync: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { before_sync: Arc::new(before_sync) }
+    }
+
     fn wrap(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        Arc::new(SlowFile { file, sync_delay: self.sync_delay })
+        Arc::new(ObservedFile { file, before_sync: self.before_sync.clone() })
     }
 }
 
-impl Disk for SlowDisk {
+impl Disk for ObservedDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         RealDisk.open(path).map(|file| self.wrap(file))
     }
@@ -40,7 +44,7 @@ impl Disk for SlowDisk {
         RealDisk.list(dir)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        thread::sleep(self.sync_delay);
+        (self.before_sync)();
         RealDisk.sync_dir(dir)
     }
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -63,7 +67,7 @@ impl Disk for SlowDisk {
     }
 }
 
-impl DiskFile for SlowFile {
+impl DiskFile for ObservedFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.file.write_at(bytes, offset)
     }
@@ -71,7 +75,7 @@ impl DiskFile for SlowFile {
         self.file.read_at(buffer, offset)
     }
     fn sync_data(&self) -> io::Result<()> {
-        thread::sleep(self.sync_delay);
+        (self.before_sync)();
         self.file.sync_data()
     }
     fn reserve(&self, bytes: u64) -> io::Result<()> {
