@@ -259,13 +259,14 @@ impl Client {
             let clusters = [report.cluster, self.report().cluster];
             report.id == member.id && (clusters[0] == clusters[1] || clusters.contains(&None))
         };
+        let has_same_id = |other: &&Endpoint| other.report.id == member.id;
         let endpoint = match self.endpoints.iter().find(|endpoint| is_member(endpoint)) {
             Some(endpoint) => endpoint.clone(),
-            None if self.endpoints.iter().any(|other| other.report.id == member.id) => {
-                return Err(
-                    "it belongs to another cluster; if that was abandoned, move its data aside"
-                        .into(),
-                );
+            None if let Some(other) = self.endpoints.iter().find(has_same_id) => {
+                // Only the other replica can report that it has been restored.
+                let hint = other.report.problem.as_deref();
+                let hint = hint.unwrap_or("move aside the data of the cluster that you abandon");
+                return Err(format!("it belongs to another cluster; {hint}"));
             }
             None => {
                 let address = announced_address(member).ok_or(

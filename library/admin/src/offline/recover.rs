@@ -175,7 +175,7 @@ pub fn check_recovery(dir: impl AsRef<Path>, recovery: &Recovery) -> Result<Surv
 /// let survivor = inspect_cluster(&dir)?;
 /// println!("its log ends at {}", survivor.last);
 /// let recovered = recover_cluster(&dir, &Recovery::accept_data_loss())?;
-/// println!("its new cluster is {:016x}", recovered.cluster);
+/// println!("its new cluster is {:x}", recovered.cluster);
 ///
 /// let replica = start(2)?; // with its original settings
 /// assert_eq!(replica.propose(1).wait()?, 4);
@@ -467,7 +467,7 @@ impl fmt::Display for Survivor {
         let Self { replica, cluster, term, last, committed, .. } = self;
         write!(
             f,
-            "replica {replica} of cluster {cluster:016x}: the log ends at {last}, the commit \
+            "replica {replica} of cluster {cluster:x}: the log ends at {last}, the commit \
              index is at least {committed}, and the highest term seen is {term}"
         )
     }

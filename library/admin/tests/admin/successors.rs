@@ -45,6 +45,31 @@ fn restored_member_waits_for_the_old_majority_but_not_for_a_minority() {
 }
 
 #[test]
+fn status_of_the_old_cluster_shows_that_a_member_was_restored() {
+    let hosts = Hosts::new();
+    let [first, second, _third] = back_up(&hosts);
+    drop(first);
+    second.add(100);
+    let first = start_restored(&hosts, 1, 1);
+    await_blocked(&first);
+    let status = hosts.run(&format!("status --endpoints {},{}", first.endpoint, second.endpoint));
+    assert_contains(&status.stdout(), "this replica was restored");
+}
+
+#[test]
+fn member_of_an_earlier_restore_is_named() {
+    let hosts = Hosts::new();
+    drop(back_up(&hosts));
+    let [first, second, third] = [1, 2, 3].map(|id| start_restored(&hosts, id, 3));
+    settle([&first, &second, &third]);
+    drop((first, second));
+    let [first, _second] = [1, 2].map(|id| start_restored(&hosts, id, 3));
+    first.await_status(|status| {
+        status.joining.as_ref().is_some_and(|cause| cause.to_string().contains("stop replica 3"))
+    });
+}
+
+#[test]
 fn repeated_restore_is_not_undone_by_the_first_one() {
     let hosts = Hosts::new();
     drop(back_up(&hosts));

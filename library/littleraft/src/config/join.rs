@@ -90,8 +90,8 @@ impl JoinSettings {
     pub(crate) fn check_cluster(&self, stored: u64) -> Result<(), StartError> {
         match self.cluster {
             Some(configured) if configured != stored => Err(StartError::Config(format!(
-                "the data directory belongs to cluster {stored:016x}, but `cluster_id` is \
-                 {configured:016x}; check the directory, or update `cluster_id` after `recover` or \
+                "the data directory belongs to cluster {stored:x}, but `cluster_id` is \
+                 {configured:x}; check the directory, or update `cluster_id` after `recover` or \
                  a restore"
             ))),
             _ => Ok(()),

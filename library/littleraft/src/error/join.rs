@@ -121,6 +121,13 @@ pub enum JoinCause {
         list(.0)
     )]
     IncompleteRestore(Vec<ReplicaId>),
+    /// This initial member of a restore is already a member of a cluster without a leader.
+    #[error(
+        "this replica was restored, but replica {0} already has a cluster, which has no leader; if \
+         that is from an earlier restore, stop replica {0}, move its data aside, and restore the \
+         backup there too, which discards all writes since that restore"
+    )]
+    EarlierRestore(ReplicaId),
     /// The member file lists these members, which may have the data of an existing cluster.
     #[error(
         "this host was a member of a cluster, whose data may be on {}; start those members, use \

@@ -99,7 +99,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     let second = start(&hosts, 2);
     let reason = until_some("a rejection", || second.status().rejected).to_string();
     let expected = format!(
-        "it belongs to cluster {:016x}, this replica to {old_cluster:016x}",
+        "it belongs to cluster {:x}, this replica to {old_cluster:x}",
         recovered.cluster
     );
     assert!(reason.contains(&expected), "{reason}");

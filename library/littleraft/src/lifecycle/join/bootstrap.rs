@@ -264,6 +264,12 @@ impl Bootstrap {
                 }
                 JoinRejection::OtherSettings
             }
+            // The usual hint to recover that member would undo the restore.
+            JoinOutcome::Rejected(JoinRejection::NoLeader)
+                if matches!(own.data, DiskContents::Restored(_)) =>
+            {
+                return Err(JoinCause::EarlierRestore(id));
+            }
             JoinOutcome::Rejected(ref reason) => reason.clone(),
             _ => JoinRejection::NotReady,
         };

@@ -88,7 +88,7 @@ impl Discovery {
         }
         (self.ignored.len() < CONTACTS_MAX && self.ignored.insert(cluster)).then(|| {
             format!(
-                "ignoring cluster {cluster:016x} at {}, which lists this address but does not \
+                "ignoring cluster {cluster:x} at {}, which pings this address but does not \
                  match this replica's settings; to enter that cluster, start with `join`",
                 ping.source
             )
