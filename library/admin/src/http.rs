@@ -77,7 +77,10 @@ impl Http {
             http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
         // The response or its body reports a failure of the connection.
         tokio::spawn(connection);
-        let response = sender.send_request(request).await.map_err(lost)?;
+        let response = sender.send_request(request).await.map_err(|error| {
+            let hint = "the response is not HTTP; use the admin address, not the peer address";
+            if error.is_parse() { RequestError::Lost(hint.into()) } else { lost(error) }
+        })?;
         let status = response.status();
         let body = Body::new(response.into_body());
         if status == StatusCode::OK {

@@ -99,7 +99,10 @@ pub enum Reason {
     )]
     Unprotected(SocketAddr),
     /// The remote side does not use this protocol.
-    #[error("received data is not a Little Raft handshake")]
+    #[error(
+        "received data is not a Little Raft handshake; if the sender is a replica, it may use TLS \
+         or a secret, which this one lacks"
+    )]
     Foreign,
     /// This replica has reached its limit of concurrent handshakes or of connections.
     #[error("too many connections; restrict the peer port to the cluster's replicas")]

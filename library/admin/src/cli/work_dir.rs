@@ -37,7 +37,12 @@ impl WorkDir {
     /// installed.
     pub(super) fn temporary(parent: &Path) -> io::Result<Self> {
         let builder = platform::private_temp_dir("little-raft-");
-        Self::create(|| Ok(builder.tempdir_in(parent)?.keep()))
+        // The original error has the random name, which the user has never seen.
+        let describe = |error: io::Error| {
+            let text = format!("cannot write to {}: {}", parent.display(), error.kind());
+            io::Error::new(error.kind(), text)
+        };
+        Self::create(|| Ok(builder.tempdir_in(parent).map_err(describe)?.keep()))
     }
 
     /// Creates a [temporary](Self::temporary) directory on the file system that contains or will

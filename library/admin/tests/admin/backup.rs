@@ -149,6 +149,13 @@ fn link_is_not_replaced() {
 }
 
 #[test]
+fn missing_directory_is_named() {
+    let hosts = Hosts::new();
+    let [node] = hosts.cluster::<Counter, 1>();
+    hosts.run_at(&node, "backup missing/file").assert_fails("cannot write to ");
+}
+
+#[test]
 fn position_that_would_overflow_is_rejected() {
     let hosts = Hosts::new();
     let [node] = hosts.cluster::<Counter, 1>();

@@ -22,8 +22,9 @@ pub(crate) const REJOIN_HINT: &str = "only if the other members form a majority 
 
 /// The hint for a command or a snapshot that another version of the application has written.
 pub(crate) const INCOMPATIBLE_HINT: &str = "the data is intact, so restart this replica with a \
-    binary that can decode it; a new field needs `#[serde(default, skip_serializing_if = ...)]`, \
-    and an existing field or variant must keep its name and type, even if it is retired";
+    binary that can decode it; a new command needs a `required_version`, a new field needs \
+    `#[serde(default, skip_serializing_if = ...)]`, and an existing field or variant must keep its \
+    name and type, even if it is retired";
 
 /// A failure that has stopped a replica or prevented its start, such as a failed fsync, corruption
 /// that cannot be repaired, or a panic in the state machine.

@@ -145,7 +145,7 @@ fn witness_cannot_become_leader_or_only_voter() {
     let to = |id: u64| wait(leader.transfer_leadership(Some(ReplicaId(id))));
     assert!(matches!(to(WITNESS), Err(TransferError::Invalid(text)) if text.contains("a witness")));
     assert!(
-        matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a voter"))
+        matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a member"))
     );
     let new_change = MemberChange::new;
     for (change, kind, text) in [

@@ -43,6 +43,7 @@ pub(crate) fn check_target(status: &Status, to: Option<ReplicaId>) -> Result<(),
     let candidates = members.voters().filter(|id| !members.is_witness(*id));
     let problem = match to {
         _ if status.leader.is_none() => return Err(Unavailable::NoLeader.into()),
+        Some(id) if members.member(id).is_none() => format!("replica {id} is not a member"),
         Some(id) if members.is_witness(id) => format!(
             "replica {id} is a witness and cannot become leader; choose a voter that is a full \
              replica"
