@@ -17,6 +17,10 @@ use crate::options::Options;
 /// The timeouts of a group can be long, because the transport detects the failure of a host.
 pub(crate) const TIMING: Timing =
     Timing { heartbeat: Duration::from_secs(1), election: Duration::from_secs(3) };
+/// No host fails before the first election, so a start waits for this timeout. It can be short,
+/// because the voters that still have a leader reject a pre-vote.
+const INITIAL_TIMING: Timing =
+    Timing { heartbeat: Duration::from_millis(50), election: Duration::from_millis(200) };
 
 /// The size of a group's cache of committed entries, its write buffer and its first segment.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -43,8 +47,7 @@ pub(crate) fn tuning() -> Tuning {
             tail_bytes: BUFFER_BYTES,
             ..options
         }),
-        // No host fails before the first election, which would therefore wait for the timeout.
-        initial_timing: Some(Timing::default()),
+        initial_timing: Some(INITIAL_TIMING),
         interval_factor: 10,
         detects_slow_leader: false,
         ..Tuning::default()

@@ -24,6 +24,8 @@ async fn panic_stops_only_its_group() {
         for group in [0, 2] {
             assert_eq!(cluster.group(group).replica(1).propose("x".into()).await, Ok(1));
         }
+        // The host restarts the group, which then fails again.
+        until(|| cluster.group(1).replica(1).status().stopped.is_some()).await;
         let stopped = cluster.groups(1).stop().await;
         assert!(matches!(stopped, Err(StopReason::Failed(_))), "{stopped:?}");
     })

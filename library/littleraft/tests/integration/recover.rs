@@ -98,10 +98,8 @@ fn survivor_continues_alone_and_rejects_old_members() {
     let term = first.status().term;
     let second = start(&hosts, 2);
     let reason = until_some("a rejection", || second.status().rejected).to_string();
-    let expected = format!(
-        "it belongs to cluster {:x}, this replica to {old_cluster:x}",
-        recovered.cluster
-    );
+    let expected =
+        format!("it belongs to cluster {:x}, this replica to {old_cluster:x}", recovered.cluster);
     assert!(reason.contains(&expected), "{reason}");
     let old_members = [second, start(&hosts, 3)];
     wait(old_members[0].propose("of the old cluster".into()))
