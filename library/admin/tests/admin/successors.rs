@@ -32,14 +32,20 @@ fn term(node: &Node<Counter>) -> u64 {
     node.status().term
 }
 
+/// Restores member 1 while the other two continue, and returns all three once it waits for them.
+fn restore_while_the_majority_runs(hosts: &Hosts) -> [Node<Counter>; 3] {
+    let [first, second, third] = back_up(hosts);
+    drop(first);
+    second.add(100);
+    let first = start_restored(hosts, 1, 1);
+    await_blocked(&first);
+    [first, second, third]
+}
+
 #[test]
 fn restored_member_waits_for_the_old_majority_but_not_for_a_minority() {
     let hosts = Hosts::new();
-    let [first, second, _third] = back_up(&hosts);
-    drop(first);
-    second.add(100);
-    let first = start_restored(&hosts, 1, 1);
-    await_blocked(&first);
+    let [first, second, _third] = restore_while_the_majority_runs(&hosts);
     drop(second);
     assert_eq!(first.total(), 1);
 }
@@ -47,11 +53,7 @@ fn restored_member_waits_for_the_old_majority_but_not_for_a_minority() {
 #[test]
 fn status_of_the_old_cluster_shows_that_a_member_was_restored() {
     let hosts = Hosts::new();
-    let [first, second, _third] = back_up(&hosts);
-    drop(first);
-    second.add(100);
-    let first = start_restored(&hosts, 1, 1);
-    await_blocked(&first);
+    let [first, second, _third] = restore_while_the_majority_runs(&hosts);
     let status = hosts.run(&format!("status --endpoints {},{}", first.endpoint, second.endpoint));
     assert_contains(&status.stdout(), "this replica was restored");
 }
