@@ -32,7 +32,8 @@ pub enum Input {
     Message(Box<Message>),
     /// Recent messages to this peer may have been lost.
     Unreachable(MemberId),
-    /// The peer's process has probably ended. If it was the leader, a pre-vote starts shortly.
+    /// The peer's process has probably ended. If it was the leader, or the candidate that has this
+    /// replica's vote, a pre-vote starts shortly. A transfer to the peer is aborted.
     Crashed(MemberId),
     /// Appends a proposal to the log, or forwards it to the current leader. Unless it is lost in
     /// transit, the proposal later appears either in a [`Write`](crate::Write), as an entry with

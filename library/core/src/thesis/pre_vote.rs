@@ -15,8 +15,8 @@ impl Raft {
     pub(crate) fn start_pre_vote(&mut self) {
         let server = &self.server;
         let silence = server.since_last_contact();
-        let reason = match server.timeouts.crashed_leader(server.now) {
-            Some(leader) => Campaign::Crash(leader.replica),
+        let reason = match server.timeouts.crashed_peer(server.now) {
+            Some(peer) => Campaign::Crash(peer.replica),
             None => Campaign::Silence(server.leader_id(), silence),
         };
         // Clear the current leader. Otherwise, this replica would keep rejecting vote requests from
@@ -101,7 +101,7 @@ impl Raft {
         // Check that there is no live leader, because the request may be a delayed one that the
         // current leader sent as a candidate during an earlier leadership transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !self.has_live_leader();
-        let crashed = server.timeouts.crashed_leader(server.now);
+        let crashed = server.timeouts.crashed_peer(server.now);
         let is_waiting = !server.is_eligible_to_lead() || crashed.is_some();
         if is_free && is_waiting && !witness::has_discarded_after(server, last_log) {
             self.handle_election_timeout();

@@ -5,6 +5,7 @@
 //! ineligible replica can be elected if it alone has the most up-to-date log.
 
 use crate::extensions::health::could_take_over;
+use crate::extensions::timeouts;
 use crate::figure2::leader::{Leader, Progress};
 use crate::figure2::server::{Server, ServerState};
 use crate::message::{Body, VoteKind};
@@ -100,6 +101,17 @@ impl Leader {
         let now = server.now;
         self.transfer.active.take_if(|attempt| now >= attempt.until);
         self.transfer_if_ineligible(server);
+    }
+
+    /// Aborts a transfer whose target has probably crashed, so that proposals need not wait for its
+    /// timeout.
+    pub(crate) fn abort_transfer_to(&mut self, server: &mut Server, target: MemberId) {
+        if self.transfer.active.take_if(|attempt| attempt.to == target).is_some() {
+            // A late vote request from the target can still depose this leader, but cannot win once
+            // the log has grown. The next election should then start early.
+            timeouts::record_crash(server, target, server.now);
+            self.transfer_if_ineligible(server);
+        }
     }
 
     /// Starts or completes a transfer after a follower's reply.

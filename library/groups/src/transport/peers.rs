@@ -2,8 +2,8 @@
 //!
 //! Each host sends a heartbeat per tick to the hosts that its groups send to. A host is *down* if
 //! its heartbeats stop, if it refuses connections, or briefly after it has restarted. The groups
-//! then start the early election of `Inbox::crashed`. A false report is harmless, because the
-//! voters that still have a leader reject a pre-vote (thesis §9.6).
+//! then start the early election of `Inbox::crashed`. A false report causes little harm, because
+//! the voters that still have a leader reject a pre-vote (thesis §9.6).
 //!
 //! Time is counted in ticks, so that a pause of this process does not make it suspect the others.
 

@@ -1,6 +1,8 @@
 //! The detection of failed hosts.
 
-use littleraft::status::Event;
+use std::time::Duration;
+
+use littleraft::status::{Event, State, Status};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::common::{
@@ -29,6 +31,26 @@ async fn crashed_host_fails_over() {
 async fn silent_host_fails_over() {
     fails_over_within_a_second(|cluster| cluster.pause(1)).await;
     fails_over_within_a_second(|cluster| cluster.isolate(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn target_of_a_transfer_fails_over() {
+    // The delays cover each step of the transfer, from the request to the first heartbeat.
+    for delay in (0..12).map(Duration::from_millis) {
+        let test = test(3);
+        test.run(async |cluster| {
+            await_leaders(&cluster, 15 * SECOND, &[1, 1, 1]).await;
+            let leads = |status: &Status| status.state == State::Leader;
+            let group = statuses(&cluster, 2).iter().position(leads).unwrap();
+            let replica = cluster.groups(2).get(group as u64).unwrap();
+            let _transfer = replica.transfer_leadership(Some(1.into()));
+            sleep(delay).await;
+            cluster.crash(1);
+            let written = timeout(SECOND, write_all(&cluster, 3, "after")).await;
+            assert!(written.is_ok(), "crash after {delay:?}");
+        })
+        .await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,8 @@
 //! A leader must not set the timeout by which it is judged, so a follower limits that estimate to
 //! what its round trips to the *other* voters require. Only large messages may exceed the limit.
 //!
-//! After a reported crash of the leader, the timeout only has to cover an election.
+//! After a reported crash of the leader, or of a replica that was about to lead, the timeout only
+//! has to cover an election.
 
 mod estimator;
 pub(super) mod fingerprint;
@@ -43,7 +44,7 @@ pub(crate) struct Timeouts {
     peer_round_trip: Option<Duration>,
     /// The number of term changes since there was last a leader.
     leaderless_terms: u32,
-    /// The last leader if it has crashed, and the time until which elections are retried quickly.
+    /// The peer that has crashed, and the time until which elections are retried quickly.
     crash: Option<(MemberId, Instant)>,
 }
 
@@ -93,17 +94,22 @@ impl Timeouts {
 
     /// Returns the timeout for the election timer, which is shorter after a crash.
     pub(crate) fn next_election(&self, timing: Timing, now: Instant) -> Duration {
-        if self.crashed_leader(now).is_none() {
+        if self.crashed_peer(now).is_none() {
             return self.effective(timing);
         }
         let minimum = Duration::from_nanos(nanos(timing.election).div_ceil(CRASH_SPEEDUP));
         self.with_backoff(self.estimate().max(minimum))
     }
 
-    /// Returns the last leader if its crash was reported recently.
-    pub(crate) fn crashed_leader(&self, now: Instant) -> Option<MemberId> {
-        let (leader, until) = self.crash?;
-        (now < until).then_some(leader)
+    /// Returns the peer whose crash was recorded recently.
+    pub(crate) fn crashed_peer(&self, now: Instant) -> Option<MemberId> {
+        let (peer, until) = self.crash?;
+        (now < until).then_some(peer)
+    }
+
+    /// Returns whether the crash of `peer` was reported since there was last a leader.
+    pub(crate) fn has_crashed(&self, peer: MemberId) -> bool {
+        self.crash.is_some_and(|(crashed, _)| crashed == peer)
     }
 
     /// If several terms pass without a leader, elections are probably taking longer than the
@@ -123,16 +129,21 @@ pub(crate) fn measure_vote(server: &mut Server, reply: &RequestVoteReply) {
     }
 }
 
-/// Schedules an election after the crash of `leader`, at `start` or later. The voters take turns by
+/// Shortens the election timeout after the crash of `peer`, until one timeout after `start`.
+pub(crate) fn record_crash(server: &mut Server, peer: MemberId, start: Instant) {
+    server.timeouts.crash = Some((peer, start + server.election_timeout()));
+}
+
+/// Schedules an election after the crash of a peer, at `start` or later. The voters take turns by
 /// ID, one round trip apart, to avoid a split vote. The first one waits briefly for the others to
 /// detect the crash.
-pub(crate) fn schedule_early_election(server: &mut Server, leader: MemberId, start: Instant) {
-    server.timeouts.crash = Some((leader, start + server.election_timeout()));
+pub(crate) fn schedule_early_election(server: &mut Server, crashed: MemberId, start: Instant) {
+    record_crash(server, crashed, start);
     let members = server.membership();
     let timing = server.config.timing;
     let is_eligible = server.is_eligible_to_lead();
     let is_earlier = |id: &MemberId| {
-        *id != leader && members.may_lead(*id) && (*id < server.config.id || !is_eligible)
+        *id != crashed && members.may_lead(*id) && (*id < server.config.id || !is_eligible)
     };
     let rank = members.voting_ids().filter(is_earlier).count() as u32;
     let turn = server.timeouts.next_election(timing, start) / ROUND_TRIPS;

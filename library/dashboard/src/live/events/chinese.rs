@@ -62,8 +62,8 @@ fn election(cause: Campaign) -> String {
         Campaign::Transfer(leader) => {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
-        Campaign::Crash(leader) => {
-            format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接")
+        Campaign::Crash(peer) => {
+            format!("发起竞选：副本 {peer} 已关闭连接，并拒绝新的连接")
         }
         other => format!("发起竞选：{other:?}"),
     }
