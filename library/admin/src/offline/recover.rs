@@ -138,7 +138,7 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, Error> {
 ///
 /// Returns the error with which [`recover_cluster`] would reject the replica.
 pub fn check_recovery(dir: impl AsRef<Path>, recovery: &Recovery) -> Result<Survivor, Error> {
-    let directory = LockedDirectory::read(RecoveryEnv::real(), dir.as_ref())?;
+    let directory = LockedDirectory::read(RecoveryEnv::for_new_cluster()?, dir.as_ref())?;
     directory.check(recovery)?;
     Ok(directory.survivor)
 }
