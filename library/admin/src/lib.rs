@@ -43,6 +43,7 @@ mod expiry;
 mod http;
 mod metrics;
 pub mod offline;
+mod problem;
 mod protocol;
 mod ready;
 mod shutdown;

@@ -9,7 +9,8 @@ use littleraft::status::Status;
 use littleraft_dashboard::diagnosis::Problem;
 use serde::{Deserialize, Serialize};
 
-use crate::ready::{AWAITS_ROLE, NotReady};
+use crate::problem::{SHUTTING_DOWN, describe};
+use crate::shutdown::is_shutting_down;
 
 /// The timeout of a change, after which its outcome is reported as unknown.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -126,30 +127,11 @@ pub(crate) struct GroupReport {
     pub leader: Option<u64>,
 }
 
+/// Unlike a readiness probe, a report needs credentials, so it may have the reason for a stop.
 fn problem(status: &Status) -> Option<String> {
     let problem = Problem::of(status);
-    // Unlike a readiness probe, a report needs credentials, so it may have the reason for a stop.
-    if !matches!(problem, Some(Problem::Stopped(_)))
-        && let Some(reason) = NotReady::of_lifecycle(status)
-    {
-        return Some(reason.to_string());
+    if is_shutting_down() && !matches!(problem, Some(Problem::Stopped(_))) {
+        return Some(SHUTTING_DOWN.into());
     }
-    Some(match problem? {
-        Problem::Stopped(reason) => format!("stopped: {reason}"),
-        Problem::Paused(error) => error.to_string(),
-        Problem::DiskFull => "the disk is full".into(),
-        Problem::Repairing(cause) => format!("repairing: {cause}"),
-        Problem::SnapshotFailing(error) => format!("snapshot problem: {error}"),
-        Problem::Moved(address) => describe_move(status.id, address),
-        Problem::AwaitsRole => AWAITS_ROLE.into(),
-        Problem::NoLeader => "no leader".into(),
-        Problem::RepairWaiting(_) | Problem::Joining(_) | Problem::Starting => {
-            unreachable!("`of_lifecycle` should describe this problem")
-        }
-    })
-}
-
-/// Describes the problem of a member that runs at `address` instead of its recorded address.
-pub(crate) fn describe_move(id: ReplicaId, address: &str) -> String {
-    format!("moved to {address}; run `member update {id}={}`", littleraft_input::quote(address))
+    problem.map(|problem| describe(status.id, problem))
 }

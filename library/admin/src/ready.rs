@@ -10,16 +10,13 @@ use littleraft_dashboard::diagnosis::{Problem, has_role, read_barrier};
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::problem::{SHUTTING_DOWN, describe};
 use crate::shutdown::is_shutting_down;
 
 /// The probe timeout. It is long enough to cover a leader failover, because client requests also
 /// survive a failover.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(50);
-
-pub(crate) const SHUTTING_DOWN: &str = "the process is shutting down";
-/// Describes a replica that is neither a voter nor a read replica.
-pub(crate) const AWAITS_ROLE: &str = "catching up, or waiting for a change of its role";
 
 /// The reason why a replica cannot serve requests.
 #[derive(Debug, Error)]
@@ -28,16 +25,16 @@ pub(crate) struct NotReady(pub(crate) String);
 
 impl NotReady {
     /// Returns the reason if the replica is shutting down, stopped, waiting or starting.
-    pub(crate) fn of_lifecycle(status: &Status) -> Option<Self> {
+    fn of_lifecycle(status: &Status) -> Option<Self> {
         if is_shutting_down() {
             return Some(Self(SHUTTING_DOWN.into()));
         }
         Some(Self(match Problem::of(status)? {
             // The reason is omitted, because it may quote the application's data.
             Problem::Stopped(_) => "the replica has stopped".into(),
-            Problem::RepairWaiting(reason) => format!("repair is waiting for peers: {reason}"),
-            Problem::Joining(reason) => format!("joining: {reason}"),
-            Problem::Starting => "the replica is starting".into(),
+            problem @ (Problem::RepairWaiting(_) | Problem::Joining(_) | Problem::Starting) => {
+                describe(status.id, problem)
+            }
             _ => return None,
         }))
     }
@@ -62,7 +59,7 @@ pub(crate) async fn probe_readiness<M: RawStateMachine>(
         let reason = match timeout_at(deadline, read_barrier(replica)).await {
             // The role is checked after the read, because a lagging replica has an old membership.
             Ok(Ok(())) if has_role(&replica.status()) => return Ok(()),
-            Ok(Ok(())) => AWAITS_ROLE.to_owned(),
+            Ok(Ok(())) => describe(replica.id(), Problem::AwaitsRole),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
         };

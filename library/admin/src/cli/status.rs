@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use littleraft::membership::Member;
+use littleraft_dashboard::diagnosis::Problem;
 use serde_json::{Value, json};
 
 use super::Error;
 use super::client::Client;
 use super::member::describe;
 use super::output::{Output, table};
-use crate::protocol::{Report, describe_move};
+use crate::problem;
+use crate::protocol::Report;
 
 pub(super) const HEALTHY: &str = "ok";
 const CELL_BYTES_MAX: usize = 300;
@@ -84,7 +86,7 @@ async fn row(client: &Client, member: &Member) -> Value {
         Err(reason) => {
             // The admin port was tried on the recorded host, which the member may have left.
             let moved = client.report().moved.get(&member.id);
-            let moved = moved.map(|address| describe_move(member.id, address));
+            let moved = moved.map(|address| problem::describe(member.id, Problem::Moved(address)));
             row["health"] = moved.unwrap_or(reason).into();
         }
     }

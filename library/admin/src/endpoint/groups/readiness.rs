@@ -20,7 +20,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::host::{GroupState, Host, Listing, STARTING};
-use crate::ready::{NotReady, SHUTTING_DOWN};
+use crate::problem::SHUTTING_DOWN;
+use crate::ready::NotReady;
 use crate::shutdown::is_shutting_down;
 
 /// The interval between two listings.
