@@ -108,7 +108,7 @@ impl Endpoints {
                     failures.push(format!("{name}: {}", error_message(endpoint, &status)));
                 }
                 Err((Kind::Write, status)) if has_unknown_outcome(&status) => {
-                    return Err(ClientError::UnknownOutcome(error_message(endpoint, &status), ""));
+                    return Err(ClientError::UnknownOutcome(error_message(endpoint, &status)));
                 }
                 Err((_, status)) => return Err(status.into()),
             }
@@ -205,7 +205,7 @@ fn may_fail_over(kind: Kind, status: &Status) -> bool {
 fn has_unknown_outcome(status: &Status) -> bool {
     is_transport_error(status)
         || status.code() == Code::DeadlineExceeded
-        || status.message() == "etcdserver: request timed out"
+        || status.message().starts_with("etcdserver: request timed out")
 }
 
 /// Returns `true` if `status` is a transport error rather than a response from the server.

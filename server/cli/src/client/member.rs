@@ -21,9 +21,7 @@ pub async fn member(
     let arguments = command.arguments();
     let changed = change(endpoints, command, printer).await;
     changed.map_err(|error| match error {
-        ClientError::UnknownOutcome(cause, _) => {
-            ClientError::UnknownOutcome(cause, "; check with `member list`")
-        }
+        ClientError::UnknownOutcome(cause) => ClientError::UnknownMembership(cause),
         _ => error.with_arguments(arguments),
     })
 }

@@ -56,9 +56,12 @@ pub enum ClientError {
     /// The request must be sent to the leader, which is not among the endpoints.
     #[error("no leader endpoint given at --endpoints: {0}; run `status` to find the leader")]
     NoLeaderEndpoint(String),
-    /// A write may or may not have been applied. The fields are the cause, and a hint.
-    #[error("{0}; the outcome is unknown{1}")]
-    UnknownOutcome(String, &'static str),
+    /// A write may or may not have been applied.
+    #[error("{0}; the outcome is unknown")]
+    UnknownOutcome(String),
+    /// A membership change may or may not have been applied.
+    #[error("{0}; the outcome is unknown; check with `member list`")]
+    UnknownMembership(String),
     /// The server rejected the request.
     #[error("{}{}", .0.message(), tls_hint(.0))]
     Rejected(#[from] tonic::Status),
