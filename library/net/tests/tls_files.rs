@@ -143,11 +143,14 @@ fn bundle_in_two_encodings_is_rejected() {
 #[test]
 fn encrypted_key_is_named() {
     let files = Files::new();
-    let key = fs::read_to_string(&files.own.key).unwrap();
+    // The generated key has the platform's line endings.
+    let key = fs::read_to_string(&files.own.key).unwrap().replace("\r\n", "\n");
     let headers = "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n";
+    let traditional = key.replace("PRIVATE", "RSA PRIVATE").replacen("KEY-----\n", headers, 1);
     for encrypted in [
         key.replace("PRIVATE", "ENCRYPTED PRIVATE"),
-        key.replace("PRIVATE", "RSA PRIVATE").replacen("KEY-----\n", headers, 1),
+        traditional.replace('\n', "\r\n"),
+        traditional,
     ] {
         let key = files.write("locked.key", encrypted);
         let tls = Tls::from_files(&files.own.certificate, key, files.write("ca", &files.second));
