@@ -17,7 +17,7 @@ mod watchers;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, mem};
@@ -34,7 +34,7 @@ use littleraft_server::serve::lessor::Lessor;
 use littleraft_server::store::{
     AuthRejection, PendingResponse, Reader, Rejection, Store, StoreView, encode,
 };
-use littleraft_sim::{LeaderTasks, Passed, SimDisk, Simulation, WorkloadRng};
+use littleraft_sim::{LeaderTasks, Passed, STATE_DIR, SimDisk, Simulation, WorkloadRng};
 use littleraft_wal::{Disk, DiskFile};
 use prost::Message;
 use redb::BackendError;
@@ -43,8 +43,6 @@ use crate::known_states::KnownStates;
 use crate::model::{Model, Outcome};
 use crate::watchers::Watchers;
 
-const PATH: &str = "machine/store";
-const PARTIAL_STORE: &str = "machine/store.new";
 /// The number of commits per flush, which approximates the store's real two-second flush interval.
 const COMMITS_PER_FLUSH: u64 = 30;
 /// The default number of seeds.
@@ -64,14 +62,14 @@ const TTL_MIN: Duration = Duration::from_secs(1);
 
 /// The simulated file of the store, as a backend for redb.
 struct File {
-    path: &'static str,
+    path: PathBuf,
     disk: SimDisk,
     file: Arc<dyn DiskFile>,
 }
 
 impl fmt::Debug for File {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.path)
+        self.path.fmt(f)
     }
 }
 
@@ -87,7 +85,7 @@ impl redb::StorageBackend for File {
         }
     }
     fn set_len(&self, bytes: u64) -> Result<(), BackendError> {
-        Ok(self.disk.set_length(Path::new(self.path), bytes)?)
+        Ok(self.disk.set_length(&self.path, bytes)?)
     }
     fn sync_data(&self) -> Result<(), BackendError> {
         Ok(self.file.sync_data()?)
@@ -97,9 +95,9 @@ impl redb::StorageBackend for File {
     }
 }
 
-fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::Result<Store> {
-    let disk = disk.clone();
-    Store::with_backend(Path::new(path), File { path, disk, file }).map_err(io::Error::other)
+fn store_in(disk: &SimDisk, path: &Path, file: Arc<dyn DiskFile>) -> io::Result<Store> {
+    let backend = File { path: path.into(), disk: disk.clone(), file };
+    Store::with_backend(path, backend).map_err(io::Error::other)
 }
 
 /// A store that is flushed periodically, to simulate the background thread of a real store.
@@ -116,19 +114,21 @@ struct Simulated {
 
 impl Simulated {
     fn open(disk: &SimDisk, known: KnownStates) -> io::Result<Self> {
-        let store = match disk.open(Path::new(PATH)) {
+        let dir = Path::new(STATE_DIR);
+        let path = dir.join("store");
+        let store = match disk.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // As on a real disk, a new file is renamed to its final name only after it has been
                 // completely written.
-                let partial = disk.create(Path::new(PARTIAL_STORE))?;
-                store_in(disk, PARTIAL_STORE, partial)?;
-                disk.rename(Path::new(PARTIAL_STORE), Path::new(PATH))?;
-                disk.sync_dir(Path::new("machine"))?;
-                store_in(disk, PATH, disk.open(Path::new(PATH))?)?
+                let partial = dir.join("store.new");
+                store_in(disk, &partial, disk.create(&partial)?)?;
+                disk.rename(&partial, &path)?;
+                disk.sync_dir(dir)?;
+                store_in(disk, &path, disk.open(&path)?)?
             }
             file => {
-                disk.sync_dir(Path::new("machine"))?;
-                store_in(disk, PATH, file?)?
+                disk.sync_dir(dir)?;
+                store_in(disk, &path, file?)?
             }
         };
         known.compare(&store);

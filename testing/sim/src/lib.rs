@@ -49,7 +49,7 @@ pub use coverage::Coverage;
 pub use fault::Faults;
 pub use histogram::Histogram;
 pub use host::leader_tasks::LeaderTasks;
-pub use littleraft_testing::internal::disk::SimDisk;
+pub use littleraft_testing::internal::disk::{STATE_DIR, SimDisk};
 pub use report::{Report, Violation};
 pub use settings::Options;
 pub use simulation::runs::Simulation;

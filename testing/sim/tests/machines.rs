@@ -12,7 +12,7 @@ use littleraft::Context;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
 };
-use littleraft_sim::{Failed, Histogram, Passed, SimDisk, Simulation, WorkloadRng};
+use littleraft_sim::{Failed, Histogram, Passed, STATE_DIR, SimDisk, Simulation, WorkloadRng};
 use littleraft_wal::Disk;
 
 /// A bug in a state machine.
@@ -179,7 +179,7 @@ struct Stored {
 impl Stored {
     fn open(disk: &SimDisk, syncs: bool) -> io::Result<Self> {
         let mut machine = Self { count: 0, disk: disk.clone(), stored: Default::default(), syncs };
-        if let Ok(file) = disk.open(Path::new("machine/state")) {
+        if let Ok(file) = disk.open(&Path::new(STATE_DIR).join("state")) {
             let mut numbers = [0; 24];
             file.read_at(&mut numbers, 0)?;
             let number = |at: usize| u64::from_le_bytes(numbers[at..at + 8].try_into().unwrap());
@@ -220,15 +220,15 @@ impl RawStateMachine for Stored {
 impl DurableStateMachine for Stored {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let numbers = [self.count, upto.index, upto.term].map(u64::to_le_bytes);
-        let new = Path::new("machine/new");
-        let state = Path::new("machine/state");
-        let file = self.disk.create(new)?;
+        let dir = Path::new(STATE_DIR);
+        let new = dir.join("new");
+        let file = self.disk.create(&new)?;
         file.write_at(&[&numbers.concat()[..], &library.0].concat(), 0)?;
         if self.syncs {
             file.sync_data()?;
         }
-        self.disk.rename(new, state)?;
-        self.disk.sync_dir(Path::new("machine"))?;
+        self.disk.rename(&new, &dir.join("state"))?;
+        self.disk.sync_dir(dir)?;
         self.stored = (upto, library.clone());
         Ok(())
     }

@@ -5,7 +5,7 @@ use littleraft_wal::Disk;
 
 use super::volume::stop_host;
 use crate::state_machine::Simulated;
-use crate::state_machine::probe::{DIVERGENCE_FILE, pause_marker};
+use crate::state_machine::probe::{divergence_marker, pause_marker};
 use crate::world::World;
 
 /// Changes the digest of a running replica. Returns `false` if it has no state.
@@ -13,7 +13,7 @@ pub(super) fn diverge(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     world.ledger.lock().has_divergence = true;
     let host = &world.hosts[&id];
     let has_state = host.running.is_some() && !host.setup.is_witness;
-    has_state && host.disk.replace_file(DIVERGENCE_FILE.as_ref(), &[]).is_ok()
+    has_state && host.disk.replace_file(&divergence_marker(), &[]).is_ok()
 }
 
 /// Reverts each divergence that has not stopped its replica, and ends each pause. Without a
@@ -30,7 +30,7 @@ pub(super) fn end_undetected_divergence(world: &mut World<'_, impl Simulated>) {
         }
         if world.has_diverged(id) && !world.volume(id).is_known_diverged {
             stop_host(world, id);
-            world.hosts[&id].disk.delete(DIVERGENCE_FILE.as_ref());
+            world.hosts[&id].disk.delete(&divergence_marker());
         }
     }
 }

@@ -52,8 +52,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     }
 
     /// Creates a simulation of a durable state machine, which `make` opens on the replica's disk at
-    /// each startup. The paths of all its files must start with `machine/`. These files are subject
-    /// to the same power failures and I/O errors as the log.
+    /// each startup. All its files must be in [`STATE_DIR`](crate::STATE_DIR). They are subject to
+    /// the same power failures and I/O errors as the log.
     pub fn durable<C: Into<M::Command>>(
         make: impl Fn(&SimDisk) -> io::Result<M> + 'a,
         mut workload: impl FnMut(&mut WorkloadRng<'_>) -> C + 'a,

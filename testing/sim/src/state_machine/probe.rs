@@ -15,7 +15,7 @@ use littleraft::raw::{
     Encoding, Kind, LibraryState, LogId, RawStateMachine, Snapshot, Stager, fatal,
 };
 use littleraft_core::Codec;
-use littleraft_testing::internal::disk::{LOG_DIR, SimDisk};
+use littleraft_testing::internal::disk::{LOG_DIR, STATE_DIR, SimDisk};
 use littleraft_testing::internal::random::Random;
 use littleraft_wal::Disk;
 use parking_lot::{Mutex, MutexGuard};
@@ -29,7 +29,7 @@ use crate::settings::setup::Setup;
 /// The tag of a command that is sent to another cluster. The ledger does not record it.
 pub(crate) const FOREIGN_TAG: u64 = u64::MAX;
 /// A file that marks the state as diverged. It is moved and deleted together with the state.
-pub(crate) const DIVERGENCE_FILE: &str = "machine/divergence.tmp";
+const DIVERGENCE_MARKER: &str = "divergence.tmp";
 /// The file in the data directory with which the library keeps a diverged replica paused.
 const PAUSE_MARKER: &str = "refuted";
 /// The kind of the transient errors that are injected into `apply`.
@@ -55,7 +55,7 @@ impl<M: RawStateMachine> SharedMachine<M> {
     /// Returns the digest of the state. Each diverged replica has a different one, so that diverged
     /// replicas never form a majority.
     pub(crate) fn digest(&self) -> Option<u64> {
-        let has_diverged = self.disk.open(DIVERGENCE_FILE.as_ref()).is_ok();
+        let has_diverged = self.disk.open(&divergence_marker()).is_ok();
         let deviation = if has_diverged { self.incarnation.id } else { 0 };
         Some(self.lock().digest()? ^ deviation)
     }
@@ -180,6 +180,10 @@ pub(crate) fn pause_marker() -> PathBuf {
     Path::new(LOG_DIR).join(PAUSE_MARKER)
 }
 
+pub(crate) fn divergence_marker() -> PathBuf {
+    Path::new(STATE_DIR).join(DIVERGENCE_MARKER)
+}
+
 /// Returns whether a comparison has paused the replica on this disk.
 pub(crate) fn is_paused(disk: &SimDisk) -> bool {
     disk.open(&pause_marker()).is_ok()
@@ -292,7 +296,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         if let Some(store) = &mut self.store {
             store.store_restored(&*self.shared.lock())?;
         }
-        self.shared.disk.delete(DIVERGENCE_FILE.as_ref());
+        self.shared.disk.delete(&divergence_marker());
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use littleraft_wal::Disk;
 
 use super::World;
 use crate::state_machine::Simulated;
-use crate::state_machine::probe::{DIVERGENCE_FILE, is_paused};
+use crate::state_machine::probe::{divergence_marker, is_paused};
 use crate::volumes::{CommitWatch, Disks, Volume};
 
 /// The directory in which a repair keeps the old data.
@@ -64,7 +64,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn has_diverged(&self, id: u64) -> bool {
-        self.hosts[&id].disk.open(DIVERGENCE_FILE.as_ref()).is_ok()
+        self.hosts[&id].disk.open(&divergence_marker()).is_ok()
     }
 
     /// Returns whether an error about corruption is justified on this host.
