@@ -96,15 +96,16 @@ pub enum FatalCause {
         /// The position at which the leader's log differs.
         at: LogId,
     },
-    /// A sole initial member lost its data and bootstrapped this cluster, although the original
-    /// one still exists. Its data is kept, because clients may have written to it.
+    /// A sole initial member lost its data and bootstrapped a second cluster, and both clusters
+    /// exist. This replica belongs to the second one, unless its lost volume has returned. Its data
+    /// is kept, because clients may have written to it.
     #[error(
-        "this cluster was bootstrapped after a loss of data, but replica {peer} belongs to an \
-         older cluster with the same settings that is still running; save any data written \
-         since, move the data directory aside, and join the older cluster"
+        "replica {peer} belongs to another running cluster with the same settings, so one of the \
+         two was bootstrapped after a loss of data; if it was this one, save any data written \
+         since, move the data directory aside, and join the other cluster"
     )]
     ClusterConflict {
-        /// A member of the original cluster.
+        /// A member of the other cluster.
         peer: ReplicaId,
     },
     /// The cluster from which this one was restored or recovered still has a leader, or an earlier

@@ -265,7 +265,10 @@ impl<M: Simulated> World<'_, M> {
                 "duplicate cluster refused to restart"
             }
             Some(FatalCause::Blocked { reason, marker })
-                if matches!(**reason, FatalCause::PredecessorRunning { .. }) =>
+                if matches!(
+                    **reason,
+                    FatalCause::PredecessorRunning { .. } | FatalCause::ClusterConflict { .. }
+                ) =>
             {
                 self.log_event(format!("the operator unblocks {id}"));
                 self.hosts[&id].disk.delete(marker);
@@ -295,6 +298,9 @@ impl<M: Simulated> World<'_, M> {
         } else if is_conflict && !self.volume(id).is_foreign && !self.has_quorum_of_disks(None) {
             // If the wiped majority has joined a duplicate cluster, the original one may stop.
             self.request_wipe(id);
+        } else if is_conflict && !self.volume(id).is_foreign && self.bootstrap.wiped.contains(&id) {
+            // Its volume has returned, and a member of its duplicate still has a leader.
+            self.restart_later(id);
         } else if !self.volume(id).is_foreign {
             let text = format!("replica {id} of the original cluster stopped: {reason}");
             self.violate("no unexpected stops", text);
