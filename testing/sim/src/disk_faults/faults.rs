@@ -181,8 +181,11 @@ fn swap_volumes(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
         return false;
     }
     world.log_event(format!("{id} and {other} swap their volumes"));
-    stop_host(world, id);
-    stop_host(world, other);
+    for id in [id, other] {
+        stop_host(world, id);
+        // A replica stores its id before its first start as a member.
+        world.volume(id).owner.get_or_insert(id);
+    }
     let first = take_volume(world, id);
     let second = take_volume(world, other);
     mount(world, id, second);
