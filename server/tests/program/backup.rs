@@ -47,10 +47,10 @@ fn restore_with(file: &str, server: &Server, extra: &[&str]) -> (Option<i32>, St
     run_command(&args)
 }
 
-/// Returns the new cluster's ID from the output of a restore, zero-padded as in logs.
+/// Returns the new cluster's ID from the output of a restore.
 fn cluster_id(restored: &str) -> String {
     let id = after(restored, " of cluster ").split(',').next();
-    format!("{:0>16}", id.expect("output should contain an ID"))
+    id.expect("output should contain an ID").to_owned()
 }
 
 /// Returns what a command writes to standard error when that is a terminal.

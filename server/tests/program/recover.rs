@@ -131,8 +131,7 @@ fn cluster_recovers_from_its_last_member() {
     until("the old member to be rejected", || {
         let logged = servers[0].logged();
         logged.contains("cannot use replica")
-            && logged
-                .contains(&format!("it belongs to cluster {old:0>16}, this replica to {new:0>16}"))
+            && logged.contains(&format!("it belongs to cluster {old}, this replica to {new}"))
     });
     assert_eq!(retry(&first, &["get", "alone"]), "alone\nyes\n");
     assert_eq!(members(&first), rows);
