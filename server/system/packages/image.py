@@ -26,7 +26,8 @@ def unpack(image, directory):
         (described,) = json.loads(read("manifest.json"))
         for layer in described["Layers"]:
             with tarfile.open(fileobj=archive.extractfile(layer)) as files:
-                files.extractall(directory, numeric_owner=True)
+                # The default filter would drop the owners and the modes, which are under test.
+                files.extractall(directory, numeric_owner=True, filter="fully_trusted")
         return json.loads(read(described["Config"]))["config"]
 
 
