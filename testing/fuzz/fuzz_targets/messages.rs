@@ -13,9 +13,9 @@ use littleraft_core::{
 };
 use littleraft_fuzz::with_allocation_limit;
 
-/// The maximum ratio of allocated memory to input size. Skipping an unknown field takes up to 16
-/// bytes for each nested array, which is one byte of input, in a vector that grows by doubling.
-const MAX_AMPLIFICATION: usize = 32;
+/// The maximum ratio of allocated memory to input size. The worst case is a list of changes, each
+/// of which takes only three bytes of input, in a vector that grows by doubling.
+const MAX_AMPLIFICATION: usize = 2 * size_of::<Change>() / 3;
 const SLACK_BYTES: usize = 1 << 10;
 
 fuzz_target!(|input: &[u8]| {
