@@ -81,13 +81,13 @@ fn nested_txn(u: &mut Unstructured<'_>, depth: usize) -> Result<TxnRequest> {
 
 fn operation(u: &mut Unstructured<'_>, depth: usize) -> Result<RequestOp> {
     let request = match u.int_in_range(0..=6)? {
-        0 if depth < DEPTH_MAX => Some(Request::RequestTxn(nested_txn(u, depth + 1)?)),
-        1 => Some(Request::RequestDeleteRange(delete(u)?)),
-        2 if u.ratio(1, 10)? => None,
-        2 | 3 => Some(Request::RequestRange(range(u)?)),
-        _ => Some(Request::RequestPut(put(u)?)),
+        0 if depth < DEPTH_MAX => Request::RequestTxn(nested_txn(u, depth + 1)?),
+        1 => Request::RequestDeleteRange(delete(u)?),
+        2 | 3 => Request::RequestRange(range(u)?),
+        _ => Request::RequestPut(put(u)?),
     };
-    Ok(RequestOp { request })
+    // The API rejects an empty operation, and one in the log would stop the store.
+    Ok(RequestOp { request: Some(request) })
 }
 
 fn compare(u: &mut Unstructured<'_>) -> Result<Compare> {
