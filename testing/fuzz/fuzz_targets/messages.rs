@@ -13,26 +13,28 @@ use littleraft_core::{
 };
 use littleraft_fuzz::with_allocation_limit;
 
-/// The maximum ratio of allocated memory to input size. The worst case is a list of changes, each
-/// of which takes only three bytes of input, in a vector that grows by doubling.
-const MAX_AMPLIFICATION: usize = 2 * size_of::<Change>() / 3;
+/// The maximum ratio of allocated memory to input size. Skipping an unknown field takes up to 16
+/// bytes for each nested array, which is one byte of input, in a vector that grows by doubling.
+const MAX_AMPLIFICATION: usize = 32;
+/// The same ratio for a list of changes, each of which may take only three bytes of input.
+const MAX_CHANGES_AMPLIFICATION: usize = 2 * size_of::<Change>() / 3;
 const SLACK_BYTES: usize = 1 << 10;
 
 fuzz_target!(|input: &[u8]| {
     let input = Bytes::copy_from_slice(input);
-    decode::<Message>(&input);
-    decode::<Identity>(&input);
-    decode::<SnapshotMeta>(&input);
-    decode::<HardState>(&input);
-    decode::<Membership>(&input);
-    decode::<Entry>(&input);
-    decode::<Proposal>(&input);
-    decode::<Vec<Change>>(&input);
+    decode::<Message>(&input, MAX_AMPLIFICATION);
+    decode::<Identity>(&input, MAX_AMPLIFICATION);
+    decode::<SnapshotMeta>(&input, MAX_AMPLIFICATION);
+    decode::<HardState>(&input, MAX_AMPLIFICATION);
+    decode::<Membership>(&input, MAX_AMPLIFICATION);
+    decode::<Entry>(&input, MAX_AMPLIFICATION);
+    decode::<Proposal>(&input, MAX_AMPLIFICATION);
+    decode::<Vec<Change>>(&input, MAX_CHANGES_AMPLIFICATION);
 });
 
 /// Decodes `input`, and checks that the value survives a round trip.
-fn decode<T: Codec + PartialEq + Debug>(input: &Bytes) {
-    let limit = MAX_AMPLIFICATION * input.len() + SLACK_BYTES;
+fn decode<T: Codec + PartialEq + Debug>(input: &Bytes, amplification: usize) {
+    let limit = amplification * input.len() + SLACK_BYTES;
     if let Ok(value) = with_allocation_limit(limit, || T::decode(&mut input.clone())) {
         assert_eq!(T::from_bytes(value.to_bytes()), Ok(value));
     }
