@@ -52,8 +52,12 @@ pub fn run(bench: &mut Bench) -> Result<()> {
 }
 
 fn from_log(dir: &Path, bytes: usize) -> Result<f64> {
-    let mut cluster =
-        Cluster::start(dir, |builder| builder.config(without_snapshots()).start(Counter::default))?;
+    let mut cluster = Cluster::start(dir, |builder| {
+        let mut config = without_snapshots();
+        // The periodic snapshot would otherwise replace the entries that the follower lacks.
+        config.retained_entries = Some(u64::MAX);
+        builder.config(config).start(Counter::default)
+    })?;
     cluster.followers[0].stop().wait()?;
     cluster.fill((0..bytes / COMMAND_BYTES).map(|_| Bytes::from_static(&[7; COMMAND_BYTES])))?;
     seconds_to_catch_up(&mut cluster)
