@@ -53,7 +53,7 @@ pub fn run(bench: &mut Bench) -> Result<()> {
 
 fn from_log(dir: &Path, bytes: usize) -> Result<f64> {
     let mut cluster = Cluster::start(dir, |builder| {
-        let mut config = without_snapshots();
+        let mut config = rare_snapshots();
         // The periodic snapshot would otherwise replace the entries that the follower lacks.
         config.retained_entries = Some(u64::MAX);
         builder.config(config).start(Counter::default)
@@ -65,7 +65,7 @@ fn from_log(dir: &Path, bytes: usize) -> Result<f64> {
 
 fn from_snapshot(dir: &Path, bytes: usize) -> Result<f64> {
     let mut cluster = Cluster::start(dir, |builder| {
-        let mut config = without_snapshots();
+        let mut config = rare_snapshots();
         config.retained_entries = Some(0);
         config.catch_up_bytes = 0;
         builder.config(config).start(Map::default)
@@ -78,7 +78,7 @@ fn from_snapshot(dir: &Path, bytes: usize) -> Result<f64> {
     seconds_to_catch_up(&mut cluster)
 }
 
-fn without_snapshots() -> Config {
+fn rare_snapshots() -> Config {
     let mut config = Config::default();
     config.snapshot_bytes = 1 << 30..=1 << 30;
     config
