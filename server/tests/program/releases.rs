@@ -116,6 +116,11 @@ fn restore_killed_server(release: &str) {
 }
 
 #[test]
+fn killed_server_of_0_4_0_opens() {
+    open_killed_server("0.4.0");
+}
+
+#[test]
 fn killed_server_of_0_3_0_opens() {
     open_killed_server("0.3.0");
 }
@@ -123,6 +128,11 @@ fn killed_server_of_0_3_0_opens() {
 #[test]
 fn killed_server_of_format_12_opens() {
     open_killed_server("format-12");
+}
+
+#[test]
+fn backup_of_0_4_0_is_restored() {
+    restore_killed_server("0.4.0");
 }
 
 #[test]

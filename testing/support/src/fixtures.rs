@@ -11,6 +11,8 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures");
 const FIXTURE_BYTES_MAX: usize = 100 << 10;
 /// The number of bytes on one line of a fixture.
 const LINE_BYTES: usize = 56;
+/// A file that exceeds the size limit, has no data, and is created again if it is missing.
+const BALLAST: &str = "wal.ballast";
 
 /// Returns the text of the fixture `name` of each release. If `UPDATE_FIXTURES` is set, the result
 /// of `create` first becomes that of the current version.
@@ -44,6 +46,9 @@ pub fn pack_files(dir: &Path) -> String {
     while let Some(path) = pending.pop() {
         if path.is_dir() {
             pending.extend(entries(&path).into_iter().rev());
+            continue;
+        }
+        if path.ends_with(BALLAST) {
             continue;
         }
         let name = path.strip_prefix(dir).expect("path should be in the directory");

@@ -151,6 +151,7 @@ macro_rules! tests {
 
 tests!(format_12, "format-12");
 tests!(release_0_3_0, "0.3.0");
+tests!(release_0_4_0, "0.4.0");
 
 /// Format 12 did not evict idle sessions. A member that did so while it replays the log would
 /// reject the last command, which the members with a later snapshot apply.

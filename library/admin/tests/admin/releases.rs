@@ -135,6 +135,55 @@ fn commands_snapshots_and_backups_are_readable() {
     }
 }
 
+/// Stores the state machine version with which each command was applied.
+#[derive(Default, Serialize, Deserialize)]
+struct Versioned<const VERSION: u32>(Vec<u32>);
+
+impl<const VERSION: u32> StateMachine for Versioned<VERSION> {
+    type Command = ();
+    type Response = ();
+
+    const VERSION: u32 = VERSION;
+
+    fn apply(&mut self, (): (), context: &Context) {
+        self.0.push(context.version);
+    }
+}
+
+fn start_versioned<const VERSION: u32>(hosts: &Hosts) -> Node<Versioned<VERSION>> {
+    let (builder, endpoint) = serve(hosts.initial(1, 1), admin());
+    Node { replica: builder.start(Versioned::default).unwrap(), endpoint }
+}
+
+/// One command precedes the upgrade to version 7, and one follows it. The backup is in `file`.
+fn versioned_fixture() -> String {
+    let hosts = hosts();
+    wait(start_versioned::<0>(&hosts).propose(()));
+    let node = start_versioned::<7>(&hosts);
+    wait(node.finish_upgrade());
+    wait(node.propose(()));
+    hosts.run_at(&node, "backup file").text();
+    drop(node);
+    pack_files(&hosts.path(""))
+}
+
+#[test]
+fn directories_and_backups_keep_the_state_machine_version() {
+    let check = |hosts: &Hosts| {
+        // A cluster that has lost its version would start with that of this binary, or with zero.
+        let node = start_versioned::<8>(hosts);
+        wait(node.propose(()));
+        assert_eq!(wait(node.read(|state| state.0.clone())), [0, 7, 7]);
+    };
+    for fixture in release_texts("versioned", versioned_fixture) {
+        let hosts = unpacked(&fixture);
+        check(&hosts);
+        hosts.wipe(1);
+        hosts.run(&restore(1, 1)).text();
+        check(&hosts);
+    }
+}
+
 fn durable_fixture() -> String {
     let hosts = hosts();
     Node::<Store>::start(hosts.initial(1, 1)).add(42);

@@ -132,11 +132,12 @@ fn split(mut rest: &[u8]) -> Option<Vec<(u64, Bytes)>> {
 
 #[cfg(test)]
 mod tests {
-    use littleraft_core::MemberId;
     use littleraft_core::message::Body;
+    use littleraft_core::{Identity, MemberId, ReplicaId};
     use littleraft_test_support::fixtures::{from_hex, release_texts, to_hex};
 
     use super::*;
+    use crate::departure::{Departure, End};
 
     fn message() -> Message {
         let id = MemberId::new(1, 2);
@@ -168,18 +169,48 @@ mod tests {
             min_latency: Duration::from_millis(6),
             max_latency: Duration::from_millis(7),
             admin_port: Some(8),
-            version: None,
-            unreachable: None,
-            sustained_latency: None,
+            version: Some(9),
+            unreachable: Some(vec![10, 11]),
+            sustained_latency: Some(Duration::from_millis(12)),
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };
-        let expected = [Frame::HostHeartbeat(heartbeat.clone()), decode(&two_messages()).unwrap()];
+        let mut expected =
+            [Frame::HostHeartbeat(heartbeat.clone()), decode(&two_messages()).unwrap()];
         let create = || format!("{}\n{}\n", to_hex(&heartbeat.to_frame()), to_hex(&two_messages()));
-        for fixture in release_texts("frames", create) {
+        for (number, fixture) in release_texts("frames", create).iter().enumerate().rev() {
+            // The first release lacks the last fields.
+            if let (0, Frame::HostHeartbeat(HostHeartbeat { report, .. })) =
+                (number, &mut expected[0])
+            {
+                (report.version, report.unreachable, report.sustained_latency) = (None, None, None);
+            }
             let frames: Vec<_> =
                 fixture.lines().map(|line| decode(&from_hex(line)).unwrap()).collect();
             assert_eq!(frames, expected);
+        }
+    }
+
+    #[test]
+    fn notices_of_each_release_are_readable() {
+        let identity = Identity { cluster: 1, replica: ReplicaId(2), directory_id: 3 };
+        let departure = Departure::of(identity, vec!["one:7001".into(), "two:7002".into()]);
+        let mut notices = vec![Notice::Inquiry(identity, "three:7003".into())];
+        for end in [None, Some(End::Deleted), Some(End::Restored)] {
+            notices.push(Notice::Departure(Departure { end, ..departure.clone() }));
+        }
+        let create = || {
+            let mut frame = BytesMut::new();
+            for notice in &notices {
+                append_notice(&mut frame, 7, notice);
+            }
+            format!("{}\n", to_hex(&frame))
+        };
+        for fixture in release_texts("notices", create) {
+            let frame = decode(&from_hex(fixture.trim_end()));
+            let Ok(Frame::Messages(messages)) = frame else { panic!("{frame:?}") };
+            let decoded = messages.iter().map(|(_, message)| decode_notice(message).unwrap());
+            assert_eq!(decoded.collect::<Vec<_>>(), notices);
         }
     }
 

@@ -71,15 +71,17 @@ fn builder(dir: &Path) -> Builder<Journal> {
 fn directory_fixture() -> String {
     let parent = TempDir::new().unwrap();
     let dir = parent.path().join("data");
-    let start = || {
-        let builder = builder(&dir).config(test_config(|config| {
-            config.token = "kept".into();
-            config.segment_bytes = Some(4096);
-            config.digest_interval = Some(Duration::from_millis(10));
-        }));
+    let members = [(1, "one:7001"), (2, "two:7002"), (3, "three:7003")];
+    let start = |count| {
+        let builder =
+            builder(&dir).members(members.into_iter().take(count)).config(test_config(|config| {
+                config.token = "kept".into();
+                config.segment_bytes = Some(4096);
+                config.digest_interval = Some(Duration::from_millis(10));
+            }));
         builder.start(Journal::default).unwrap()
     };
-    let mut replica = start();
+    let mut replica = start(1);
     let mut session = wait(replica.register_session()).unwrap();
     for count in 1..=60 {
         let mut options = ProposeOptions::new();
@@ -91,7 +93,8 @@ fn directory_fixture() -> String {
             wait(replica.take_snapshot()).unwrap();
         } else if count == 45 {
             stop([replica]);
-            replica = start();
+            // A member that lists only itself cannot add others.
+            replica = start(3);
         }
     }
     let learners = MemberChange::new().add_learner(2, "two:7002").add_learner(3, "three:7003");

@@ -71,9 +71,9 @@ fn base() -> SnapshotMeta {
             token_hash: 33,
             settings_hash: 34,
             min_release: Some((150, 151)),
-            state_machine_version: None,
-            predecessor: None,
-            is_deleted: None,
+            state_machine_version: Some(35),
+            predecessor: Some(36),
+            is_deleted: Some(true),
         },
         terms: vec![LogId::new(1, 2), LogId::new(5, 9)],
     }
@@ -102,7 +102,7 @@ fn elections() -> Vec<Body> {
             sent_at,
             kind,
             vote_granted: kind == VoteKind::PreVote,
-            time: None,
+            time: Some(ClusterTime::from_nanos(44)),
         }));
     }
     bodies
@@ -188,6 +188,10 @@ fn requests() -> Vec<Body> {
         Change::SetTiming(TIMING),
         Change::SetMetadata(ID, "84".into()),
         Change::SetAdminPort(ID, 7010),
+        Change::SetSettings(ID, "95".into(), 96, 97),
+        Change::RaiseMinRelease((98, 99)),
+        Change::RaiseVersion(100),
+        Change::Delete,
     ];
     let payload = changes.to_bytes();
     let proposal = Proposal {
@@ -246,8 +250,8 @@ fn joining() -> Vec<Body> {
         is_caught_up: true,
         settings_hash: 112,
         address_hashes: vec![121, 122],
-        state_machine_version: None,
-        predecessor: None,
+        state_machine_version: Some(123),
+        predecessor: Some(124),
         sent: Instant::from_nanos(119),
         round_trip: Duration::from_nanos(120),
         latency: Some(121),
@@ -278,13 +282,14 @@ fn joining() -> Vec<Body> {
         JoinRejection::NotReady,
         JoinRejection::InProgress,
         JoinRejection::WildcardAddress,
+        JoinRejection::SoleFounder,
     ];
     let others = [
         JoinOutcome::Accepted(base()),
         JoinOutcome::NoCluster {
             settings_hash: Some(116),
             initial_state: Some(117),
-            state_machine_version: None,
+            state_machine_version: Some(125),
         },
     ];
     for outcome in others.into_iter().chain(reasons.map(JoinOutcome::Rejected)) {
