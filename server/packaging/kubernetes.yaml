@@ -72,7 +72,7 @@ spec:
             matchLabels: {app: little-raft}
       containers:
         - name: little-raft
-          image: little-raft:0.4.0
+          image: little-raft:0.5.0
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
