@@ -140,8 +140,8 @@ impl Http {
                      certificate if the endpoint has `tls`"
                 ),
                 _ => explain(format!(
-                    "cannot encrypt the connection ({error}); the endpoint needs version 0.4, the \
-                     feature `tls-ring`, the same token, and `serve` instead of `attach`"
+                    "cannot encrypt the connection ({error}); the endpoint needs the feature \
+                     `tls-ring`, the same token, and `serve` instead of `attach`"
                 )),
             })
         })

@@ -54,10 +54,10 @@ pub(crate) struct Report {
     /// The last digest mismatch. It is not a `problem`, because an upgrade that changes the digest
     /// causes mismatches until all replicas have been restarted.
     pub warning: Option<String>,
-    /// The state machine version of the cluster. Release 0.3.0 omits it.
-    pub state_machine_version: Option<u32>,
-    /// The state machine version of the replica's binary. Release 0.3.0 omits it.
-    pub binary_version: Option<u32>,
+    /// The state machine version of the cluster.
+    pub state_machine_version: u32,
+    /// The state machine version of the replica's binary.
+    pub binary_version: u32,
 }
 
 impl Report {
@@ -75,8 +75,8 @@ impl Report {
             timing: status.timing,
             problem: problem(status),
             warning: status.digest_mismatch.map(|mismatch| mismatch.to_string()),
-            state_machine_version: Some(status.membership.state_machine_version),
-            binary_version: Some(binary_version),
+            state_machine_version: status.membership.state_machine_version,
+            binary_version,
         }
     }
 }
@@ -98,8 +98,8 @@ pub(crate) struct HostReport {
     pub unhealthy: Vec<(u64, String)>,
     /// The first few groups with a digest mismatch, each with its [warning](Report::warning).
     pub warnings: Vec<(u64, String)>,
-    /// The state machine version of the host's binary. Release 0.3.0 omits it.
-    pub state_machine_version: Option<u32>,
+    /// The state machine version of the host's binary.
+    pub state_machine_version: u32,
 }
 
 /// Where to find a host.
@@ -110,8 +110,7 @@ pub(crate) struct HostAddress {
     /// The peer address.
     pub address: String,
     pub admin_port: Option<u16>,
-    /// Whether the reporting host misses its heartbeats. Release 0.3.0 omits it.
-    #[serde(default)]
+    /// Whether the reporting host misses its heartbeats.
     pub is_down: bool,
 }
 

@@ -53,9 +53,6 @@ pub(super) enum Error {
     /// `drain` was given several endpoints, or that of a single replica.
     #[error("`drain` needs exactly one endpoint, that of a host with groups; set --endpoints")]
     NotOneHost,
-    /// The endpoint of this replica or host has no route to finish an upgrade.
-    #[error("cannot finish the upgrade, because {0} has an older binary; nothing was changed")]
-    OldEndpoint(String),
     /// A request to this host has failed.
     #[error("host {0}: {1}")]
     Host(u64, RequestError),

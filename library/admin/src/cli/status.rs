@@ -58,8 +58,8 @@ fn extract_hints(rows: &mut [Value]) -> String {
 
 /// Describes the state machine version, unless the application declares none.
 fn version(report: &Report) -> Option<String> {
-    let cluster = report.state_machine_version?;
-    match report.binary_version? {
+    let cluster = report.state_machine_version;
+    match report.binary_version {
         0 => None,
         binary if binary == cluster => Some(binary.to_string()),
         binary => Some(format!("{binary} (cluster: {cluster})")),

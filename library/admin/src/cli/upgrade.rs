@@ -14,10 +14,7 @@ const PATH: &str = "/finish-upgrade";
 
 /// Finishes the upgrade of a cluster, or of one group.
 pub(super) async fn finish(client: &Client, output: Output) -> Result<(), Error> {
-    let report = client.report();
-    let Some(previous) = report.state_machine_version else {
-        return Err(Error::OldEndpoint(format!("replica {}", report.id)));
-    };
+    let previous = client.report().state_machine_version;
     let version: u32 = client.post(PATH, &()).await?;
     let text = if version > previous {
         format!("raised the state machine version from {previous} to {version}")
@@ -33,9 +30,6 @@ pub(super) async fn finish_on_hosts(probed: Probed, output: Output) -> Result<()
     let mut endpoints = Vec::new();
     for (id, (_, reached)) in collect_reports(probed).await? {
         let endpoint = reached.map_err(|reason| Error::Host(id, RequestError::Failed(reason)))?;
-        if endpoint.report.state_machine_version.is_none() {
-            return Err(Error::OldEndpoint(format!("host {id}")));
-        }
         endpoints.push(endpoint);
     }
     for endpoint in &endpoints {
@@ -45,7 +39,7 @@ pub(super) async fn finish_on_hosts(probed: Probed, output: Output) -> Result<()
         };
         request.await.map_err(|error| Error::Host(endpoint.report.id, error))?;
     }
-    let versions = endpoints.iter().filter_map(|endpoint| endpoint.report.state_machine_version);
+    let versions = endpoints.iter().map(|endpoint| endpoint.report.state_machine_version);
     let version = versions.min().unwrap_or(0);
     let text = format!("all groups have version {version} of the state machine");
     output.print(json!({"state_machine_version": version}), text)

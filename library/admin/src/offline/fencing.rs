@@ -10,8 +10,8 @@ use super::error::Cause;
 
 /// More terms than a cluster uses, unless it has itself been restored.
 const GAP: u64 = 1_000_000;
-/// The start of 2026. A later origin keeps the terms low, which matters because a new member that
-/// runs release 0.3.0 raises its term by only 2^20 per message.
+/// The start of 2026. It must never move forward, because a restore would then get a lower term
+/// than an earlier one.
 const ORIGIN: Duration = Duration::from_secs(1_767_225_600);
 /// The clock adds one term per tick. No cluster sustains elections at this rate.
 const TICK_MILLIS: u64 = 100;

@@ -56,7 +56,7 @@ pub(super) async fn report<M: RawStateMachine>(
         problem,
         unhealthy,
         warnings,
-        state_machine_version: Some(M::VERSION),
+        state_machine_version: M::VERSION,
     })
 }
 
