@@ -111,8 +111,8 @@ impl<M: RawStateMachine> Node<M> {
         Report {
             is_draining: self.is_draining.load(Ordering::Relaxed) || self.check_running().is_err(),
             admin_port: *self.admin_port.lock(),
-            version: Some(M::VERSION),
-            unreachable: Some(self.endpoint.unreachable()),
+            version: M::VERSION,
+            unreachable: self.endpoint.unreachable(),
             ..self.leaders.report()
         }
     }

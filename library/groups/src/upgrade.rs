@@ -22,7 +22,7 @@ fn check_hosts<M: RawStateMachine>(node: &Node<M>) -> Result<(), Error> {
     // A witness has no version of its own, and only needs a release that announces one.
     let version = if M::Kind::IS_WITNESS { 1 } else { M::VERSION };
     let peers = node.endpoint.peers().into_values();
-    let others = peers.filter(|peer| !peer.is_up || peer.report.version.unwrap_or(0) < version);
+    let others = peers.filter(|peer| !peer.is_up || peer.report.version < version);
     let mut hosts: Vec<u64> = others.map(|peer| peer.id).collect();
     hosts.sort_unstable();
     hosts.dedup();

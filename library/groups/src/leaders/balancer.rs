@@ -73,10 +73,7 @@ impl Balancer {
         peers: &BTreeMap<u64, PeerStatus>,
         links: &BrokenLinks,
     ) -> Option<u64> {
-        // A host with 0.3.0 does not report its links.
-        let is_candidate = |peer: &PeerStatus| {
-            peer.is_up && !peer.report.is_draining && peer.report.unreachable.is_some()
-        };
+        let is_candidate = |peer: &PeerStatus| peer.is_up && !peer.report.is_draining;
         let is_available =
             |id: &u64| !self.backoffs.contains_key(id) && peers.get(id).is_some_and(is_candidate);
         let best = successors(status, false)
@@ -130,8 +127,7 @@ impl Round {
             (peer.id, Target { leaders: peer.report.leaders, quota })
         };
         let is_suitable = |PeerStatus { report, .. }: &&PeerStatus| {
-            own.is_draining
-                || !is_slow(report.sustained_latency.unwrap_or(report.max_latency), fastest)
+            own.is_draining || !is_slow(report.sustained_latency, fastest)
         };
         let targets = available().filter(is_suitable).map(target).collect();
         let mut round = Self { own, is_leaving, targets };

@@ -14,7 +14,7 @@ impl BrokenLinks {
         let others = peers.values().filter(|peer| peer.is_up).map(|peer| (peer.id, &peer.report));
         let mut links = BTreeSet::new();
         for (host, report) in others.chain([(id, own)]) {
-            for &other in report.unreachable.iter().flatten() {
+            for &other in &report.unreachable {
                 links.extend([(host, other), (other, host)]);
             }
         }

@@ -81,7 +81,7 @@ impl Leaders {
             leaders,
             min_latency: latency.min(),
             max_latency: latency.max(),
-            sustained_latency: Some(latency.sustained()),
+            sustained_latency: latency.sustained(),
             ..Report::default()
         }
     }

@@ -5,7 +5,7 @@
 //! | 0 | A [`HostHeartbeat`], in CBOR |
 //! | 1 | Any number of messages, each after its group (`u64`) and its length (`u32`), little-endian |
 //!
-//! A message that starts with 255 is a [`Notice`] in CBOR, which 0.3.0 discards as undecodable.
+//! A message that starts with 255 is a [`Notice`] in CBOR.
 
 use std::time::Duration;
 
@@ -55,13 +55,13 @@ pub(crate) struct Report {
     pub(crate) admin_port: Option<u16>,
     /// The version of its state machine.
     #[n(5)]
-    pub(crate) version: Option<u32>,
+    pub(crate) version: u32,
     /// The hosts whose heartbeats it misses.
     #[n(6)]
-    pub(crate) unreachable: Option<Vec<u64>>,
+    pub(crate) unreachable: Vec<u64>,
     /// Its latency without short peaks.
     #[n(7)]
-    pub(crate) sustained_latency: Option<Duration>,
+    pub(crate) sustained_latency: Duration,
 }
 
 #[derive(Debug, PartialEq)]
@@ -162,29 +162,23 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_each_release_are_readable() {
+    fn frames_since_0_4_0_are_readable() {
         let report = Report {
             leaders: 5,
             is_draining: true,
             min_latency: Duration::from_millis(6),
             max_latency: Duration::from_millis(7),
             admin_port: Some(8),
-            version: Some(9),
-            unreachable: Some(vec![10, 11]),
-            sustained_latency: Some(Duration::from_millis(12)),
+            version: 9,
+            unreachable: vec![10, 11],
+            sustained_latency: Duration::from_millis(12),
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };
-        let mut expected =
-            [Frame::HostHeartbeat(heartbeat.clone()), decode(&two_messages()).unwrap()];
+        let expected = [Frame::HostHeartbeat(heartbeat.clone()), decode(&two_messages()).unwrap()];
         let create = || format!("{}\n{}\n", to_hex(&heartbeat.to_frame()), to_hex(&two_messages()));
-        for (number, fixture) in release_texts("frames", create).iter().enumerate().rev() {
-            // The first release lacks the last fields.
-            if let (0, Frame::HostHeartbeat(HostHeartbeat { report, .. })) =
-                (number, &mut expected[0])
-            {
-                (report.version, report.unreachable, report.sustained_latency) = (None, None, None);
-            }
+        // The first fixture is that of 0.3.0, whose hosts cannot share a group with this version.
+        for fixture in &release_texts("frames", create)[1..] {
             let frames: Vec<_> =
                 fixture.lines().map(|line| decode(&from_hex(line)).unwrap()).collect();
             assert_eq!(frames, expected);

@@ -227,9 +227,9 @@ mod tests {
             min_latency: Duration::ZERO,
             max_latency: Duration::ZERO,
             admin_port: None,
-            version: None,
-            unreachable: None,
-            sustained_latency: None,
+            version: 0,
+            unreachable: Vec::new(),
+            sustained_latency: Duration::ZERO,
         },
     };
 
