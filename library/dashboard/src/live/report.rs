@@ -26,8 +26,7 @@ pub struct Report {
     /// The membership, by ID.
     pub members: BTreeMap<String, MemberRole>,
     pub members_version: u64,
-    /// The last time at which each member has responded to this replica. Release 0.3.0 omits it.
-    #[serde(default)]
+    /// The last time at which each member has responded to this replica.
     pub contacts: BTreeMap<String, f64>,
     /// The events since the previous report.
     pub events: Vec<PageEvent>,
