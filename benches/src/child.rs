@@ -48,7 +48,6 @@ pub struct WriteStats {
     /// The 99th percentile of the latency, in microseconds.
     pub p99_us: f64,
     /// WAL syncs in this process per acknowledged write.
-    #[serde(rename = "flushes")]
     pub syncs: f64,
 }
 
@@ -56,7 +55,6 @@ pub struct WriteStats {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// Whether the member is the leader.
-    #[serde(rename = "leads")]
     pub is_leader: bool,
     /// The ID of its leader, or 0 if it has none.
     pub leader: u64,
