@@ -1,5 +1,5 @@
 //! Converts the state of the cluster to JSON. A replica uses the keys and values of
-//! `littleraft_dashboard::frame::Replica`, such as `part` for its membership role, so that the
+//! `littleraft_dashboard::frame::Replica`, such as `role` for its membership role, so that the
 //! dashboard's components can draw it.
 
 use littleraft_core::State;
@@ -26,7 +26,7 @@ fn replica(replica: &ReplicaView) -> Value {
         "name": replica.id.to_string(),
         "condition": if replica.state.is_some() { "runs" } else { "down" },
         "state": replica.state.map(state),
-        "part": if replica.is_voter { "voter" } else { "learner" },
+        "role": if replica.is_voter { "voter" } else { "learner" },
         "term": replica.term,
         "vote": replica.vote,
         "isDiskHung": replica.is_disk_hung,

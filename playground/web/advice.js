@@ -2,7 +2,7 @@
 
 /** Returns the advice for the state of a cluster. */
 export function adviceFor({ replicas, messages, cut }) {
-  const voters = replicas.filter(({ part }) => part === 'voter');
+  const voters = replicas.filter(({ role }) => role === 'voter');
   const running = voters.filter(({ state }) => state);
   const [leader, formerLeader] = running.filter(({ state }) => state === 'leader').sort((a, b) => b.term - a.term);
   const stalled = running.find(({ isDiskHung, log }) => isDiskHung && log.flushed < log.written);

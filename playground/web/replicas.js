@@ -21,10 +21,10 @@ export function Replicas({ cluster }) {
 }
 
 function Replica({ replica, cluster, size }) {
-  const { id, state, part, term, vote, isDiskHung, snapshot, entries, log } = replica;
+  const { id, state, role, term, vote, isDiskHung, snapshot, entries, log } = replica;
   const links = pairsOf(cluster).filter(pair => pair.includes(id));
   const isIsolated = links.every(pair => isCut(cluster, pair));
-  const facts = [part === 'learner' && 'not a voter', `term ${term}`, vote && `voted for ${vote}`, `commit index ${log.committed}`];
+  const facts = [role === 'learner' && 'not a voter', `term ${term}`, vote && `voted for ${vote}`, `commit index ${log.committed}`];
   const faults = [isIsolated && 'isolated', isDiskHung && 'disk stalled'];
   return html`
     <section class="replica ${state ?? 'down'}" aria-label="Replica ${id}" style="--columns:${size}">
@@ -69,7 +69,7 @@ const meanings = {
 };
 
 function Legend({ cluster }) {
-  const all = cluster.replicas.filter(({ part }) => part === 'voter').length;
+  const all = cluster.replicas.filter(({ role }) => role === 'voter').length;
   return html`
     <p class="note">
       Each box is a log entry. <b>3@2</b> is the entry with index 3, created by the leader of term 2, and <b>0@0</b> stands for an empty log. A <b>no-op</b> is the empty entry
