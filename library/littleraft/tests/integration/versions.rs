@@ -177,20 +177,6 @@ fn learner_checks_the_other_learners() {
 }
 
 #[test]
-fn member_that_announces_no_version_has_the_lowest() {
-    let hosts = Hosts::new();
-    run_old_release(&hosts);
-    let replicas: [Replica<New>; 2] = [1, 2].map(|id| start(&hosts, hosts.initial(id, 3)));
-    let transport = Filter::editing(hosts.hub().transport(3), |body| {
-        if let Body::Pong(ping, _) = body {
-            ping.state_machine_version = None;
-        }
-    });
-    let _silent: Replica<New> = start(&hosts, hosts.initial(3, 3).cluster(transport));
-    assert_eq!(obstacles(wait(replicas[0].finish_upgrade())), [vec![3], vec![]]);
-}
-
-#[test]
 fn witness_has_every_version() {
     let hosts = Hosts::new();
     let config = || test_config(|config| config.witnesses = vec![ReplicaId(3)]);

@@ -20,7 +20,7 @@ impl Versions {
         Self { id, own, announced: BTreeMap::new(), wants_pings: false }
     }
 
-    /// Records a reply. Release 0.3.0 announces nothing, and has the lowest version.
+    /// Records a reply.
     pub(crate) fn handle_pong(
         &mut self,
         now: Instant,
@@ -30,8 +30,10 @@ impl Versions {
     ) {
         let previous = self.announced.get(&from.replica).map_or(Instant::ZERO, |(_, at)| *at);
         // A ping from the future was sent by an earlier process, with another clock.
-        if membership.contains(from) && (previous..=now).contains(&ping.sent) {
-            let version = ping.state_machine_version.unwrap_or(0);
+        if membership.contains(from)
+            && (previous..=now).contains(&ping.sent)
+            && let Some(version) = ping.state_machine_version
+        {
             self.announced.insert(from.replica, (version, ping.sent));
             self.announced.retain(|id, _| membership.member(*id).is_some());
         }

@@ -134,8 +134,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// Returns [`MembersError::NotUpgraded`] if a member has an older binary or does not respond.
-    /// That includes learners, and witnesses with Little Raft 0.3.0. It is safe to retry after any
-    /// error.
+    /// That includes learners and witnesses. It is safe to retry after any error.
     pub fn finish_upgrade(&self) -> Pending<u32, MembersError> {
         let started_at = self.handle.host.monotonic();
         self.handle.requests.procedure(MemberChange::new().timeout, async move |core, ticket| {
