@@ -31,7 +31,7 @@ groups:
       - record: instance_to:etcd_peer_failures:rate5m
         expr: rate(etcd_network_peer_sent_failures_total[5m])
 
-      # A member may have no target, such as a pod that is pending. Release 0.3.0 lacks the metric.
+      # A member may have no target, such as a pod that is pending. If all are down, only `up` remains.
       - record: job:members:count
         expr: max by (job) (little_raft_members{job="little-raft"}) or count by (job) (up{job="little-raft"})
       - record: job:etcd_leader_changes:increase15m
