@@ -35,7 +35,7 @@ def extract(commit: str, directory: Path, *paths: str) -> None:
 
 
 def with_version_suffix(manifest: str, suffix: str) -> str:
-    """Gives the crates of a workspace a distinct version, which still matches `=0.3.0`.
+    """Gives the crates of a workspace a distinct version, which still matches `=0.4.0`.
 
     All workspaces share a build directory, so that third-party crates are built only once. With
     the same version, Cargo would mistake the artifacts of one copy of our crates for another's.

@@ -1,6 +1,6 @@
 //! A member for `rolling-upgrade`: `list-service ID DIRECTORY PORT...`. It is a host with as many
-//! groups as the variable `GROUP_COUNT` specifies, or a single replica if that is not set. With the
-//! feature `secrets`, it reads the variables `SECRETS` and `ALLOW_UNAUTHENTICATED`.
+//! groups as the variable `GROUP_COUNT` specifies, or a single replica if that is not set. It also
+//! reads the variables `SECRETS` and `ALLOW_UNAUTHENTICATED`.
 //!
 //! Each line of its input has a group and a request. It responds with a line of JSON, which is
 //! `{"error": ...}` if the request has failed.
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{env, io};
 
-use littleraft::config::Config;
+use littleraft::config::{Config, Tls};
 use littleraft::error::StartError;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{Event, State};
@@ -47,7 +47,6 @@ fn main() -> Result<()> {
     let snapshots = Snapshots::default();
     let Ok(count) = env::var("GROUP_COUNT") else {
         let builder = Replica::builder(id).members(members).data_dir(dir);
-        #[cfg(feature = "secrets")]
         let builder = match security() {
             (Some(tls), true) => builder.tls(tls).allow_unauthenticated(),
             (Some(tls), false) => builder.tls(tls),
@@ -58,13 +57,8 @@ fn main() -> Result<()> {
         return Ok(replica.stop().wait()?);
     };
     let (_, address) = members.iter().find(|member| member.0 == id).ok_or("the ID has no port")?;
-    let options = Options::new(id, address, dir);
-    #[cfg(feature = "secrets")]
-    let options = {
-        let mut options = options;
-        (options.tls, options.allow_unauthenticated) = security();
-        options
-    };
+    let mut options = Options::new(id, address, dir);
+    (options.tls, options.allow_unauthenticated) = security();
     let received = snapshots.clone();
     let groups = Groups::start(options, move |group, builder| start(group, builder, &received))?;
     let existing = groups.list()?;
@@ -79,9 +73,8 @@ fn main() -> Result<()> {
     Ok(groups.stop().wait()?)
 }
 
-#[cfg(feature = "secrets")]
-fn security() -> (Option<littleraft::config::Tls>, bool) {
-    let tls = env::var("SECRETS").map(|all| littleraft::config::Tls::from_secrets(all.split(',')));
+fn security() -> (Option<Tls>, bool) {
+    let tls = env::var("SECRETS").map(|all| Tls::from_secrets(all.split(',')));
     (tls.ok(), env::var_os("ALLOW_UNAUTHENTICATED").is_some())
 }
 
