@@ -69,7 +69,7 @@ groups:
         expr: little_raft_has_digest_mismatch == 1
         labels: {severity: critical}
         annotations:
-          summary: "The state of {{ $labels.instance }} has diverged from another member's; check its log"
+          summary: "The state or the responses of {{ $labels.instance }} differ from another member's; check its log"
       # Most repairs finish between two scrapes, so the alert stays active for an hour.
       - alert: LittleRaftRepair
         expr: time() - little_raft_last_repair_timestamp_seconds < 3600 or little_raft_is_repairing == 1

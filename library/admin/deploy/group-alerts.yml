@@ -31,7 +31,7 @@ groups:
         expr: little_raft_groups_with_digest_mismatch > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} groups on {{ $labels.instance }} have diverged; check its log"
+          summary: "{{ $value }} groups on {{ $labels.instance }} differ from another host's in their state or responses; check its log"
       - alert: LittleRaftGroupsRepairing
         expr: little_raft_groups_repairing > 0
         labels: {severity: warning}

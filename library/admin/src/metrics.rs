@@ -34,7 +34,7 @@ const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
     }),
     (
         "has_digest_mismatch",
-        "Whether this member's state has differed from another member's since startup.",
+        "Whether this member's state or responses have differed from another member's.",
         |status| status.digest_mismatch.is_some().into(),
     ),
     (

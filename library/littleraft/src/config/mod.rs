@@ -111,6 +111,9 @@ pub struct Config {
     /// The limit grows by the snapshot data that the follower has received, but never exceeds the
     /// free disk space. The log is released when the follower has caught up, or has been silent for
     /// a minute. If the limit ends a transfer, the leader logs a warning, and starts it over.
+    ///
+    /// A replica that a divergence has paused retains as much, or up to twice that for a state in
+    /// memory.
     pub catch_up_bytes: u64,
 
     /// The total size of a leader's uncommitted commands, and of each replica's pending proposals,
@@ -126,13 +129,12 @@ pub struct Config {
 
     /// How often replicas [compare](crate::StateMachine::digest) their states and responses while
     /// the state changes. Defaults to 20 s. Comparisons are more frequent after a start, and less
-    /// frequent if they are expensive. `None` disables them, and ends the pause of a diverged
-    /// replica.
+    /// frequent if they are expensive. `None` disables them, and ends a pause.
     pub digest_interval: Option<Duration>,
-    /// Whether a diverged replica stops instead of pausing, and then refuses to start. Defaults to
-    /// `false`.
+    /// Whether a replica whose state has diverged stops, and then refuses to start. It only pauses
+    /// while a missing voter could still decide in its favor. Defaults to `false`.
     ///
-    /// A majority then stops a replica even if it runs another executable, so all your releases
+    /// A majority then stops a replica even if it runs another build of the same `VERSION`, so those
     /// must compute the same `digest` for the same state, which a derived `Hash` does not.
     pub stop_on_divergence: bool,
 

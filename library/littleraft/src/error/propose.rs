@@ -115,7 +115,7 @@ pub enum UnknownCause {
     /// could determine the outcome.
     #[error("this replica received a snapshot instead of the log entries that show the outcome")]
     Snapshot,
-    /// The replica has diverged from the others, so its response might be wrong.
+    /// The replica's state has diverged from the others, so its response might be wrong.
     #[error("this replica has diverged from the others; see its status")]
     Diverged,
     /// The replica that received the proposal has stopped.

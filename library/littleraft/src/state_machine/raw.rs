@@ -171,6 +171,10 @@ pub enum JoinPolicy {
 pub struct Hashing<M: RawStateMachine> {
     /// Returns a hash of the state.
     pub state: fn(&M) -> Option<u64>,
+    /// Returns whether that hash changes when the state is encoded and decoded.
+    pub is_unstable: fn(&M) -> bool,
+    /// Returns the size of the encoded state, from which a test estimates the cost of a hash.
+    pub size: fn(&M) -> usize,
     /// Returns a hash of a response.
     pub response: fn(&M::Response) -> Option<u64>,
     /// Returns a copy of the state that can be hashed in the background, if that is cheap.

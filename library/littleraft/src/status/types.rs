@@ -53,9 +53,9 @@ pub struct Status {
     /// The last index at which the state machine's digest matched the digests of a majority of the
     /// replicas, or `None` if there has been no match since startup.
     pub last_matching_digest: Option<u64>,
-    /// The last comparison since startup in which another replica had a different digest. It
-    /// remains set after the digests agree again, because wrong results may have been served in
-    /// between.
+    /// The last comparison since startup in which another replica had a different digest, or
+    /// different responses. It remains set after they agree again, because wrong results may have
+    /// been served in between, unless that replica ran another build.
     pub digest_mismatch: Option<DigestMismatch>,
     /// The latest membership. Until the replica has a cluster, this lists the expected members.
     #[serde(serialize_with = "as_value")]
@@ -100,8 +100,8 @@ pub struct Status {
     pub joining: Option<JoinError>,
     /// The last repair, which may still be in progress.
     pub repair: Option<Repair>,
-    /// The I/O error that is preventing entries from being applied. It is cleared when a retry
-    /// succeeds.
+    /// The I/O error that is preventing entries from being applied, or the divergence that has
+    /// paused the replica. It is cleared when a retry succeeds, or when the state agrees again.
     #[serde(serialize_with = "as_text")]
     pub apply_error: Option<ApplyError>,
     /// The reason why this replica's last snapshot has failed. The log grows until one succeeds.
@@ -114,12 +114,12 @@ pub struct Status {
     pub stopped: Option<StopReason>,
 }
 
-/// An I/O error from the state machine, or a divergence, that has paused the application of
-/// entries.
+/// An I/O error from the state machine, or a divergence, that has paused the replica.
 ///
 /// The replica keeps replicating and voting. After an I/O error, its reads wait and may time out,
-/// and after a divergence, all its requests fail. A leader transfers leadership or, if no other
-/// replica is eligible, rejects proposals with `DiskFull` or `ApplyPaused`, depending on the error.
+/// and after a divergence, it keeps applying entries, but all its requests fail. A leader transfers
+/// leadership or, if no other replica is eligible, rejects proposals with `DiskFull` or
+/// `ApplyPaused`, depending on the error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApplyError {

@@ -1,4 +1,4 @@
-//! Keeps a diverged replica paused after a restart.
+//! Keeps a replica whose state has diverged paused after a restart.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::is_present;
 use crate::error::{StartError, StorageError};
 use crate::state_machine::replicated::digests::{DigestReport, Divergence};
 
-/// The name of the file in the data directory.
+/// The name of the file in the data directory. An operator deletes it to end the pause.
 const FILE_NAME: &str = "refuted";
 const FILE_BYTES_MAX: usize = 1 << 10;
 
@@ -56,8 +56,7 @@ impl PauseMarker {
                 ours: DigestReport::default(),
                 agreed_at: 0,
                 peer: ReplicaId(0),
-                has_equal_state: false,
-                has_new_build: false,
+                is_decided: false,
             }),
         })
     }

@@ -69,7 +69,7 @@ impl StopMarker {
         if PauseMarker::exists(&*self.disk, &self.dir)? {
             return Err(StartError::Config(
                 "this replica is paused because its state has diverged; choose another survivor, \
-                 or accept its state by starting it once with `digest_interval = None`"
+                 or accept its state by deleting the file `refuted` in its data directory"
                     .into(),
             ));
         }

@@ -1,5 +1,5 @@
 //! A state that diverges. Until the digests reveal that, the state can spread like any other. From
-//! then on, it must never be used again, and an operator has to wipe it or end its pause.
+//! then on, it must not be served until it agrees again, or an operator ends its pause.
 
 use littleraft_wal::Disk;
 

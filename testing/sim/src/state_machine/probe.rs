@@ -111,6 +111,7 @@ impl<M: RawStateMachine> Probe<M> {
     where
         M::Response: Debug,
     {
+        self.check_not_paused();
         let applied = self.applied_index.as_ref().map(|read| read());
         applied.max(Self::applied_index(self)).unwrap_or(0)
     }
@@ -139,10 +140,11 @@ impl<M: RawStateMachine> Probe<M> {
         Ok(self)
     }
 
-    /// Checks that the library has not refuted the state that it is about to use.
+    /// Checks that the library has not paused the replica whose state it is about to serve.
     fn check_not_paused(&self) {
         if is_paused(&self.shared.disk) {
-            let text = format!("{} uses a state that was refuted", self.shared.incarnation);
+            let text =
+                format!("{} serves its state although it is paused", self.shared.incarnation);
             self.ledger.lock().violate("diverged state does not spread", text);
         }
     }
@@ -250,7 +252,6 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
             let command = M::COMMAND_ENCODING.decode(&command)?;
             return self.machine().apply(command, context).map_err(permanent);
         }
-        self.check_not_paused();
         self.inject_error(index, tag)?;
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine().digest();
@@ -278,7 +279,10 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     }
 
     fn snapshot(&self) -> io::Result<Self::Snapshot> {
-        self.check_not_paused();
+        // A paused replica may save a state in memory, but any other snapshot is for a peer.
+        if self.store.is_some() {
+            self.check_not_paused();
+        }
         if self.fails_next_snapshot.take() {
             self.ledger.lock().reached.push("snapshot failed");
             return Err(TRANSIENT.into());
@@ -318,7 +322,6 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     }
 
     fn handle_query(&self, _: &[u8], _: &Context) -> Bytes {
-        self.check_not_paused();
         self.visible_index().to_bytes()
     }
 

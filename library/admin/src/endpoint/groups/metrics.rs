@@ -40,7 +40,7 @@ const GAUGES: &[(&str, &str, fn(&Sample) -> usize)] = &[
     ("groups_snapshot_failing", "Groups in which snapshots fail.", |sample| {
         sample.count(|status| status.snapshot_error.is_some())
     }),
-    ("groups_with_digest_mismatch", "Groups that have diverged since their start.", |sample| {
+    ("groups_with_digest_mismatch", "Groups whose state or responses have differed.", |sample| {
         sample.count(|status| status.digest_mismatch.is_some())
     }),
     ("hosts_down", "Hosts that share a group with this one, and don't respond.", |sample| {

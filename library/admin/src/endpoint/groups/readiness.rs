@@ -5,8 +5,8 @@
 //! only until it has been met once.
 //!
 //! That rule is that *each group that works has caught up here*. A group that fails only on this
-//! host stops a rollout, but one that has no leader anywhere does not. At all times, at least half
-//! of the groups must also be available.
+//! host stops a rollout, but one that is paused or has no leader anywhere does not. At all times, at
+//! least half of the groups must also be available.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use littleraft::error::{ReadError, Unavailable};
 use littleraft::raw::RawStateMachine;
 use littleraft_dashboard::diagnosis::{has_role, read_barrier};
 use tokio::task::spawn_blocking;
@@ -140,10 +141,16 @@ async fn has_caught_up<M: RawStateMachine>(host: &Host<M>, group: u64) -> bool {
     let Ok(replica) = host.groups.get(group) else {
         return false;
     };
+    if replica.status().leader.is_none() {
+        return false;
+    }
+    let is_current = match timeout(READ_TIMEOUT, read_barrier(&replica)).await {
+        // A paused replica serves no read, but it completes the quorum like any other.
+        Ok(Err(ReadError::Unavailable(Unavailable::Diverged(_)))) => replica.has_caught_up(),
+        read => matches!(read, Ok(Ok(()))),
+    };
     // The role is checked after the read, because a lagging replica has an old membership.
-    replica.status().leader.is_some()
-        && matches!(timeout(READ_TIMEOUT, read_barrier(&replica)).await, Ok(Ok(())))
-        && has_role(&replica.status())
+    is_current && has_role(&replica.status())
 }
 
 /// Returns a text such as `2 of 3 groups are not open (4, 7)`.

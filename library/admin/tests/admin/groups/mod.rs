@@ -18,6 +18,8 @@ use crate::fixture::{Hosts, Outcome, TIMEOUT, admin, wait};
 
 /// The group that fails to start on every host.
 const BROKEN: u64 = 666;
+/// The group whose state diverges on host 3.
+const DIVERGED: u64 = 667;
 
 /// A host and the address of its endpoint. Dropping it waits until the host has stopped.
 pub struct Host {
@@ -44,7 +46,9 @@ impl Host {
             if group == broken {
                 return Err(StartError::io("cannot start", io::Error::other("private data")));
             }
-            builder.config(config.clone()).start(Counter::default)
+            let counter =
+                if (id, group) == (3, DIVERGED) { Counter::diverged } else { Counter::default };
+            builder.config(config.clone()).start(counter)
         });
         let groups = groups.unwrap();
         let endpoint = admin().serve_groups(&groups, "127.0.0.1:0").unwrap().to_string();

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use littleraft_admin::{Admin, ServeError};
 use littleraft_test_support::{until, until_some};
 
-use super::{BROKEN, Host, create_directory, start_hosts};
+use super::{BROKEN, DIVERGED, Host, create_directory, start_hosts};
 use crate::fixture::{Hosts, assert_contains, wait};
 use crate::probes::{assert_not_ready, await_ready};
 
@@ -59,6 +59,18 @@ fn group_that_fails_only_here_stops_a_rollout_but_one_without_a_quorum_does_not(
     assert_not_ready(&third.endpoint, "1 of 4 groups are not running, or have not caught up (3)");
     drop(third);
     await_ready(&Host::start_at(&hosts, 3, address).client());
+}
+
+#[test]
+fn paused_group_does_not_stop_a_rollout() {
+    let hosts = Hosts::new();
+    let [_first, _second, third] = start_hosts(&hosts, DIVERGED..DIVERGED + 3);
+    wait(third.get(DIVERGED).unwrap().status_when(|status| status.apply_error.is_some()));
+    let address = third.address.clone();
+    drop(third);
+    let third = Host::start_at(&hosts, 3, address);
+    await_ready(&third.client());
+    assert_eq!(third.client().get(&format!("/groups/{DIVERGED}/ready")).code, 503);
 }
 
 #[test]

@@ -1,22 +1,42 @@
 //! Hashes a value through its `Serialize`, so that replicas can compare states and responses.
 //!
-//! The hash ignores the order of maps and sequences, because serde does not distinguish a `HashSet`
-//! from a `Vec`, and correct replicas iterate over it in different orders. No hash crate offers
-//! that for serde. Like the encoding, the hash depends on the names of fields and variants, and not
-//! on the size of an integer or on a wrapper such as `Some`.
+//! Correct replicas iterate over a hash table in different orders, so the order of a map or a
+//! sequence only counts if its type is known to keep one. No hash crate offers that for serde. Like
+//! the encoding, the hash depends on the names of fields and variants, and not on the size of an
+//! integer or on a wrapper such as `Some`.
 
+use std::any::type_name;
 use std::fmt::Error;
 
-use serde::ser::{self, Serialize};
+use serde::ser::{self, Serialize, SerializeMap};
 
 use super::depth::Depth;
 
 /// The nesting limit. Each level of the encoding may also have a variant.
 const DEPTH_MAX: u16 = 512;
 
-/// Returns the hash of a value, unless it cannot be serialized.
+/// Returns the hash of a value, unless it cannot be serialized. It ignores the order of all maps
+/// and sequences, because a response may list the keys of a hash table.
 pub(crate) fn hash(value: &impl Serialize) -> Option<u64> {
-    value.serialize(Hasher(Depth::new(DEPTH_MAX))).ok()
+    value.serialize(Hasher { depth: Depth::new(DEPTH_MAX), has_order: false }).ok()
+}
+
+/// Like [`hash`], but includes the order of the collections that [keep one](is_ordered).
+pub(crate) fn ordered_hash(value: &impl Serialize) -> Option<u64> {
+    value.serialize(Hasher { depth: Depth::new(DEPTH_MAX), has_order: true }).ok()
+}
+
+/// Returns whether `C` refers to a collection whose order its user chooses. Serde passes a `Vec`
+/// and a `HashSet` to the same method, so only the name of the type distinguishes them.
+#[inline]
+fn is_ordered<C>() -> bool {
+    let name = type_name::<C>();
+    name.starts_with("&alloc::vec::Vec<")
+        || name.starts_with("&[")
+        || name.starts_with("&alloc::collections::vec_deque::VecDeque<")
+        || name.starts_with("&alloc::collections::linked_list::LinkedList<")
+        || name.starts_with("&indexmap::map::IndexMap<")
+        || name.starts_with("&indexmap::set::IndexSet<")
 }
 
 /// Hashes an ordered pair, by folding a product in half. The constants keep small numbers and text
@@ -45,18 +65,22 @@ const NIL: u64 = 0xc0c0_c0c0_c0c0_c0c0;
 
 /// A serializer whose output is a hash.
 #[derive(Clone, Copy)]
-struct Hasher(Depth);
+struct Hasher {
+    depth: Depth,
+    /// Whether the order of an [ordered](is_ordered) collection counts.
+    has_order: bool,
+}
 
 impl Hasher {
     #[inline]
     fn begin(self, variant: &str) -> Result<Elements, Error> {
-        let nested = Self(self.0.nested().ok_or(Error)?);
+        let nested = Self { depth: self.depth.nested().ok_or(Error)?, ..self };
         Ok(Elements { nested, sum: hash_bytes(variant.as_bytes()), key: 0 })
     }
 
     #[inline]
     fn wrapped(self) -> Result<Self, Error> {
-        self.0.wrapped().map(Self).ok_or(Error)
+        Ok(Self { depth: self.depth.wrapped().ok_or(Error)?, ..self })
     }
 }
 
@@ -64,7 +88,7 @@ impl Hasher {
 struct Elements {
     nested: Hasher,
     sum: u64,
-    /// The key or the position of the next value. It is always zero in a sequence.
+    /// The key or the position of the next value. It is zero if the order is ignored.
     key: u64,
 }
 
@@ -140,6 +164,25 @@ impl ser::Serializer for Hasher {
         serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) => variant;
     }
 
+    fn collect_seq<C: IntoIterator<Item: Serialize>>(self, items: C) -> Result<u64, Error> {
+        let step = u64::from(self.has_order && is_ordered::<C>());
+        let mut elements = self.begin("")?;
+        items.into_iter().try_for_each(|item| elements.add(elements.key + step, &item))?;
+        Ok(elements.sum)
+    }
+
+    fn collect_map<K: Serialize, V: Serialize, C>(self, entries: C) -> Result<u64, Error>
+    where
+        C: IntoIterator<Item = (K, V)>,
+    {
+        if self.has_order && is_ordered::<C>() {
+            return self.collect_seq(entries);
+        }
+        let mut elements = self.begin("")?;
+        entries.into_iter().try_for_each(|(key, value)| elements.serialize_entry(&key, &value))?;
+        Ok(elements.sum)
+    }
+
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {
         value.serialize(self.wrapped()?)
     }
@@ -201,7 +244,7 @@ add_elements! {
     SerializeStructVariant::serialize_field(self, name) => hash_bytes(name.as_bytes());
 }
 
-impl ser::SerializeMap for Elements {
+impl SerializeMap for Elements {
     type Ok = u64;
     type Error = Error;
 
@@ -222,8 +265,11 @@ impl ser::SerializeMap for Elements {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+    use std::collections::{
+        BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque,
+    };
 
+    use indexmap::{IndexMap, IndexSet};
     use serde::Serialize;
 
     use super::*;
@@ -234,8 +280,22 @@ mod tests {
             let sets = (0..100_u64).map(|key| (key, (0..key).collect::<HashSet<_>>()));
             sets.collect::<HashMap<_, _>>()
         };
-        assert_eq!(hash(&tables()), hash(&tables()));
+        assert_eq!(ordered_hash(&tables()), ordered_hash(&tables()));
         assert_eq!(hash(&Vec::from_iter(tables())), hash(&Vec::from_iter(tables())));
+    }
+
+    #[test]
+    fn order_of_ordered_collections_counts_only_in_a_state() {
+        fn has_order<C: FromIterator<(u8, u8)> + Serialize>() -> bool {
+            let [one, other] =
+                [[3, 1, 2], [3, 2, 1]].map(|keys| C::from_iter(keys.map(|key| (key, 0))));
+            assert_eq!(hash(&one), hash(&other));
+            ordered_hash(&one) != ordered_hash(&other)
+        }
+        assert!(has_order::<Vec<_>>() && has_order::<Box<[_]>>());
+        assert!(has_order::<VecDeque<_>>() && has_order::<LinkedList<_>>());
+        assert!(has_order::<IndexMap<_, _>>() && has_order::<IndexSet<_>>());
+        assert!(!has_order::<BinaryHeap<_>>());
     }
 
     #[test]

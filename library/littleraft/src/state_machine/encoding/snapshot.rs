@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::chunks::Chunks;
 use super::depth::Depth;
+use super::hash::ordered_hash;
 use super::{deserialize, serialize};
 use crate::state_machine::raw::Snapshot;
 
@@ -76,6 +77,13 @@ fn encode(state: &impl Serialize, out: impl Write) -> io::Result<()> {
 
 pub(crate) fn decode<M: Serialize + DeserializeOwned>(input: impl Read) -> io::Result<M> {
     deserialize(rmp_serde::Deserializer::new(BufReader::new(input)), STATE_DEPTH_MAX)
+}
+
+/// Returns whether the state has another hash once it has been encoded and decoded.
+pub(crate) fn changes_hash<M: Serialize + DeserializeOwned>(state: &M) -> bool {
+    let mut chunks = Chunks::default();
+    let copy = encode(state, &mut chunks).and_then(|()| decode::<M>(chunks));
+    copy.is_ok_and(|copy| ordered_hash(&copy) != ordered_hash(state))
 }
 
 /// Checks that a snapshot can be decoded, because the log is compacted once it is saved. If the

@@ -1,126 +1,101 @@
 //! Evaluates the reports of one comparison.
 //!
-//! The voters first vote on the state. Those that have the winning state then vote on the
-//! responses, so that at least one replica wins both votes. A value wins if a majority has it.
-//! Otherwise the leader's wins, once no further report is expected, because its clients have seen
-//! the most of that history.
-//!
-//! A replica that loses is refuted only if a winner runs the same executable, because another
-//! release may legitimately have another digest or other responses.
+//! A state wins if a majority has it. Otherwise, that of a replica that serves wins once no further
+//! report is expected, preferably the leader's, because its clients have seen the most of that
+//! history. A replica is paused if its state has diverged from a winner's, and otherwise serves if
+//! a winner or a replica that serves has its state.
 
 use std::collections::BTreeMap;
 
 use littleraft_core::{LogId, Membership, ReplicaId};
 
-use super::digests::{DigestMismatch, DigestReport, Divergence};
+use super::digests::{Difference, DigestMismatch, DigestReport};
 
 /// A comparison in which this replica takes part.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Comparison {
     /// The entry that has requested the reports.
     pub(crate) position: LogId,
-    /// The index of the last earlier comparison in which this replica has agreed with a majority.
-    agreed_at: u64,
-    /// This replica's report, once it has been computed.
-    pub(crate) ours: Option<DigestReport>,
     pub(crate) reports: BTreeMap<ReplicaId, DigestReport>,
     /// Whether the leader has stopped waiting for the missing reports.
     pub(crate) is_closed: bool,
+    /// Whether this replica has checked that its hash survives an encoding and decoding.
+    pub(crate) is_checked: bool,
 }
 
-/// What the reports so far mean for this replica.
+/// What the reports so far mean for one replica.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Verdict {
     /// Whether a majority has its state.
     pub(crate) is_confirmed: bool,
-    /// Whether the reports differ, and the winner depends on a missing one.
+    /// Whether it is not known yet which replicas serve, because a report is missing.
     pub(crate) is_disputed: bool,
+    /// Whether there is a winner that no missing report could change.
+    pub(crate) is_decided: bool,
+    /// A winner from whose state its own has diverged.
+    pub(crate) lost_to: Option<ReplicaId>,
+    /// Whether it serves again if it is paused.
+    pub(crate) may_resume: bool,
     pub(crate) mismatch: Option<DigestMismatch>,
-    pub(crate) divergence: Option<Divergence>,
-}
-
-/// The values that the replicas have reported for the state, or for the responses.
-struct Vote {
-    values: BTreeMap<ReplicaId, u64>,
-    majority: Option<u64>,
-    winner: Option<u64>,
 }
 
 impl Comparison {
-    pub(crate) fn new(position: LogId, agreed_at: u64) -> Self {
-        Self { position, agreed_at, ours: None, reports: BTreeMap::new(), is_closed: false }
-    }
+    pub(crate) fn verdict(&self, ours: &DigestReport, members: &Membership) -> Verdict {
+        let digest = |id| self.reports.get(&id).map(|report| report.digest);
+        let has_majority = |value: &u64| members.has_quorum(|id| digest(id) == Some(*value));
+        let majority = self.reports.values().map(|report| report.digest).find(has_majority);
+        let voters = || members.voting_ids().map(|voter| voter.replica);
+        let is_complete = voters().all(|id| members.is_witness(id) || digest(id).is_some());
+        let is_over = majority.is_some() || is_complete || self.is_closed;
+        let serving =
+            voters().filter_map(|id| self.reports.get(&id)).filter(|report| !report.is_paused);
+        let preferred = serving.min_by_key(|report| !report.is_leader).map(|report| report.digest);
+        let winner = if is_over { majority.or(preferred) } else { None };
 
-    pub(crate) fn verdict(&self, members: &Membership) -> Verdict {
-        let Some(ours) = self.ours else { return Verdict::default() };
-        let states = self.vote(members, |report| {
-            (report.is_automatic == ours.is_automatic).then_some(report.digest)
+        let mismatches = self.reports.iter().filter_map(|(peer, theirs)| {
+            let difference = self.difference(ours, theirs)?;
+            let is_outvoted = theirs.digest != ours.digest && Some(theirs.digest) == majority;
+            Some(DigestMismatch { index: ours.index, peer: *peer, is_outvoted, difference })
         });
-        let can_refute = |report: &DigestReport| {
-            report.has_build_of(&ours)
-                && report.is_automatic == ours.is_automatic
-                && Some(report.digest) == states.winner
-        };
-        let responses =
-            self.vote(members, |report| report.responses.filter(|_| can_refute(report)));
-
-        let has_equal_state = states.winner.is_none_or(|winner| winner == ours.digest);
-        let refuted_by = if has_equal_state {
-            ours.responses.and_then(|ours| responses.winner_against(ours))
-        } else {
-            self.reports.iter().find(|(_, report)| can_refute(report)).map(|(id, _)| *id)
-        };
-        let agreed_at = self.agreed_at;
+        let lost_to = mismatches.clone().find(|mismatch| {
+            mismatch.difference == Difference::State && digest(mismatch.peer) == winner
+        });
+        let is_served = |report: &DigestReport| report.digest == ours.digest && !report.is_paused;
+        let is_shared = winner == Some(ours.digest) || self.reports.values().any(is_served);
         Verdict {
-            is_confirmed: states.majority == Some(ours.digest),
-            is_disputed: states.is_disputed() || responses.is_disputed(),
-            mismatch: self
-                .mismatch(&ours, &states, ours.digest)
-                .or_else(|| self.mismatch(&ours, &responses, ours.responses?)),
-            divergence: refuted_by.map(|peer| Divergence {
-                ours,
-                agreed_at,
-                peer,
-                has_equal_state,
-                has_new_build: false,
-            }),
+            is_confirmed: majority == Some(ours.digest),
+            is_disputed: !is_over && !self.reports.values().all(is_served),
+            is_decided: winner.is_some() && (majority.is_some() || is_complete),
+            lost_to: lost_to.map(|mismatch| mismatch.peer),
+            may_resume: self.is_unstable() || (is_over && is_shared && lost_to.is_none()),
+            mismatch: mismatches.rev().max_by_key(|found| (found.difference, found.is_outvoted)),
         }
     }
 
-    fn vote(&self, members: &Membership, value: impl Fn(&DigestReport) -> Option<u64>) -> Vote {
-        let values = self.reports.iter().filter_map(|(id, report)| Some((*id, value(report)?)));
-        let values: BTreeMap<_, _> = values.collect();
-        let is_majority = |value: &u64| members.has_quorum(|id| values.get(&id) == Some(value));
-        let majority = values.values().copied().find(is_majority);
-
-        let voters = || members.voting_ids().map(|voter| voter.replica);
-        let is_missing = |id| !members.is_witness(id) && !self.reports.contains_key(&id);
-        let is_final = self.is_closed || !voters().any(is_missing);
-        let candidates = voters().filter(|id| is_final && values.contains_key(id));
-        let preferred = candidates.min_by_key(|id| (!self.reports[id].is_leader, *id));
-        Vote { majority, winner: majority.or(preferred.map(|id| values[&id])), values }
+    /// Returns whether any state differs from `ours` in a way that can pause a replica.
+    pub(crate) fn has_diverged_from(&self, ours: &DigestReport) -> bool {
+        self.reports.values().any(|theirs| self.difference(ours, theirs) == Some(Difference::State))
     }
 
-    /// The library's own hash changes with the type of the state, so it is no cause for a warning
-    /// during an upgrade.
-    fn mismatch(&self, ours: &DigestReport, vote: &Vote, value: u64) -> Option<DigestMismatch> {
-        let is_comparable = |id| !ours.is_automatic || self.reports[id].has_build_of(ours);
-        let others = vote.values.iter().filter(|(id, other)| **other != value && is_comparable(id));
-        let (peer, other) = others.min_by_key(|(_, other)| Some(**other) != vote.majority)?;
-        let is_outvoted = Some(*other) == vote.majority;
-        Some(DigestMismatch { index: ours.index, peer: *peer, is_outvoted })
+    /// Returns how two reports differ, unless they are equal or come from different functions.
+    fn difference(&self, one: &DigestReport, other: &DigestReport) -> Option<Difference> {
+        let is_same_build = one.build.is_some() && one.build == other.build;
+        if (one.version, one.is_automatic) != (other.version, other.is_automatic) {
+            None
+        } else if one.digest == other.digest {
+            let differ = one.responses? != other.responses?;
+            (is_same_build && differ).then_some(Difference::Responses)
+        } else if !is_same_build {
+            Some(Difference::Build)
+        } else if self.is_unstable() {
+            Some(Difference::Encoding)
+        } else {
+            Some(Difference::State)
+        }
     }
-}
 
-impl Vote {
-    fn is_disputed(&self) -> bool {
-        self.winner.is_none() && self.values.values().min() != self.values.values().max()
-    }
-
-    /// Returns a replica that has won, if `value` has lost.
-    fn winner_against(&self, value: u64) -> Option<ReplicaId> {
-        let winner = self.winner.filter(|winner| *winner != value)?;
-        self.values.iter().find(|(_, other)| **other == winner).map(|(id, _)| *id)
+    fn is_unstable(&self) -> bool {
+        self.reports.values().any(|report| report.is_unstable)
     }
 }
 
@@ -134,12 +109,12 @@ mod tests {
         DigestReport { digest, build: Some(1), ..DigestReport::default() }
     }
 
-    fn responses(hash: u64) -> DigestReport {
-        DigestReport { responses: Some(hash), ..state(0) }
-    }
-
     fn leader(report: DigestReport) -> DigestReport {
         DigestReport { is_leader: true, ..report }
+    }
+
+    fn paused(report: DigestReport) -> DigestReport {
+        DigestReport { is_paused: true, ..report }
     }
 
     fn upgraded(report: DigestReport) -> DigestReport {
@@ -149,68 +124,87 @@ mod tests {
     /// Returns the verdict of each replica that has reported.
     fn verdicts(voters: u64, reports: &[DigestReport], is_closed: bool) -> Vec<Verdict> {
         let members = Membership::initial((1..=voters).map(|id| Member::voter(id, "")));
-        let mut comparison = Comparison::new(LogId::default(), 0);
-        comparison.reports = (1..).map(ReplicaId).zip(reports.iter().copied()).collect();
-        comparison.is_closed = is_closed;
-        let verdict = |ours: &DigestReport| {
-            comparison.ours = Some(*ours);
-            comparison.verdict(&members)
-        };
-        reports.iter().map(verdict).collect()
+        let by_id = (1..).map(ReplicaId).zip(reports.iter().copied()).collect();
+        let comparison = Comparison { reports: by_id, is_closed, ..Comparison::default() };
+        reports.iter().map(|ours| comparison.verdict(ours, &members)).collect()
     }
 
-    fn refuted(voters: u64, reports: &[DigestReport], is_closed: bool) -> Vec<u64> {
-        let verdicts = (1..).zip(verdicts(voters, reports, is_closed));
-        verdicts.filter(|(_, verdict)| verdict.divergence.is_some()).map(|(id, _)| id).collect()
+    /// Returns the replicas that are paused after the comparison.
+    fn losers(voters: u64, reports: &[DigestReport], is_closed: bool) -> Vec<u64> {
+        let outcomes = (1..).zip(reports.iter().zip(verdicts(voters, reports, is_closed)));
+        let is_paused = |report: &DigestReport, verdict: &Verdict| {
+            verdict.lost_to.is_some() || (report.is_paused && !verdict.may_resume)
+        };
+        let paused = outcomes.filter(|(_, (report, verdict))| is_paused(report, verdict));
+        paused.map(|(id, _)| id).collect()
     }
 
     #[test]
-    fn majority_refutes_even_the_leader() {
-        for value in [state, responses] {
-            assert_eq!(refuted(3, &[leader(value(1)), value(2), value(2)], false), [1]);
-            assert_eq!(refuted(5, &[value(1), value(2), value(2), value(2)], false), [1]);
-        }
+    fn majority_wins_even_against_the_leader() {
+        assert_eq!(losers(3, &[leader(state(1)), state(2), state(2)], false), [1]);
+        assert_eq!(losers(5, &[1, 2, 2, 2].map(state), false), [1]);
+        assert_eq!(losers(3, &[leader(state(1)), paused(state(2)), paused(state(2))], false), [1]);
     }
 
     #[test]
     fn leader_wins_without_a_majority() {
-        for value in [state, responses] {
-            assert_eq!(refuted(3, &[value(1), leader(value(2)), value(3)], false), [1, 3]);
-            let halves = [value(1), value(1), value(2), leader(value(2))];
-            assert_eq!(refuted(4, &halves, false), [1, 2]);
-        }
+        assert_eq!(losers(3, &[state(1), leader(state(2)), state(3)], false), [1, 3]);
+        assert_eq!(losers(4, &[state(1), state(1), state(2), leader(state(2))], false), [1, 2]);
     }
 
     #[test]
     fn tie_waits_for_the_missing_report() {
         let tie = [state(1), leader(state(2))];
         assert!(verdicts(3, &tie, false).iter().all(|verdict| verdict.is_disputed));
-        assert!(refuted(3, &tie, false).is_empty());
-        assert_eq!(refuted(3, &tie, true), [1]);
+        assert!(losers(3, &tie, false).is_empty());
+        assert_eq!(losers(3, &tie, true), [1]);
+        assert!(!verdicts(3, &tie, true)[0].is_decided);
+        assert!(verdicts(2, &tie, false)[0].is_decided);
     }
 
     #[test]
-    fn learner_is_refuted_but_does_not_vote() {
-        assert_eq!(refuted(1, &[state(1), state(2), state(2)], false), [2, 3]);
+    fn paused_replica_never_wins_a_tie() {
+        assert_eq!(losers(3, &[paused(leader(state(1))), state(2)], true), [1]);
+        let all_paused = [1, 2, 3].map(state).map(paused);
+        assert_eq!(losers(3, &all_paused, true), [1, 2, 3]);
+        assert!(!verdicts(3, &all_paused, true)[0].is_decided);
     }
 
     #[test]
-    fn only_the_same_executable_refutes() {
-        for value in [state, responses] {
-            assert!(refuted(3, &[upgraded(value(1)), value(2), value(2)], true).is_empty());
-        }
-        assert_eq!(refuted(3, &[state(1), state(2), upgraded(state(2))], false), [1]);
+    fn paused_replica_resumes_with_one_that_serves_unless_both_lose() {
+        let pair = [paused(state(1)), state(1)];
+        assert!(verdicts(5, &pair, false).iter().all(|verdict| verdict.is_disputed));
+        assert!(losers(5, &pair, true).is_empty());
+        assert_eq!(losers(5, &[pair[0], pair[1], leader(state(2))], true), [1, 2]);
+    }
+
+    #[test]
+    fn learner_is_paused_but_does_not_vote() {
+        assert_eq!(losers(1, &[state(1), state(2), state(2)], false), [2, 3]);
+    }
+
+    #[test]
+    fn only_the_same_build_pauses() {
+        assert!(losers(3, &[upgraded(state(1)), state(2), state(2)], true).is_empty());
+        assert_eq!(losers(3, &[state(1), state(2), upgraded(state(2))], false), [1]);
         let unknown = |digest| DigestReport { build: None, ..state(digest) };
-        assert!(refuted(3, &[1, 2, 2].map(unknown), true).is_empty());
+        assert!(losers(3, &[1, 2, 2].map(unknown), true).is_empty());
+        assert_eq!(losers(3, &[paused(upgraded(state(1))), state(2), state(2)], true), [1]);
     }
 
     #[test]
-    fn upgrade_causes_a_warning_only_with_a_digest_function() {
-        let reports = [upgraded(state(1)), state(2), state(2)];
-        let mismatch = verdicts(3, &reports, true)[0].mismatch.unwrap();
-        assert!(mismatch.is_outvoted);
-        let automatic = reports.map(|report| DigestReport { is_automatic: true, ..report });
-        assert!(verdicts(3, &automatic, true).iter().all(|verdict| verdict.mismatch.is_none()));
+    fn other_function_is_not_compared() {
+        let version = DigestReport { version: Some(1), ..state(1) };
+        for other in [version, DigestReport { is_automatic: true, ..state(1) }] {
+            let verdicts = verdicts(3, &[other, state(2), state(2)], true);
+            assert!(verdicts.iter().all(|verdict| verdict.mismatch.is_none()));
+        }
+    }
+
+    #[test]
+    fn unstable_hash_pauses_nobody() {
+        let unstable = DigestReport { is_unstable: true, ..state(2) };
+        assert!(losers(3, &[paused(state(1)), unstable, state(3)], true).is_empty());
     }
 
     #[test]
@@ -226,20 +220,18 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_continue_agree_and_are_never_none() {
-        let values = [None, Some(1), Some(2)].into_iter().flat_map(|responses| {
-            [1, 2, 3].map(|digest| DigestReport { responses, ..state(digest) })
-        });
+    fn replicas_that_serve_agree_and_never_become_none() {
+        let values = [1, 2, 3].map(state).into_iter().flat_map(|report| [report, paused(report)]);
         let values: Vec<_> = values.collect();
-        for number in 0..values.len().pow(4) {
-            let mut reports = [0, 1, 2, 3].map(|at| values[number / 9_usize.pow(at) % 9]);
+        for (voters, number) in (4..=7).flat_map(|n| (0..6_usize.pow(4)).map(move |at| (n, at))) {
+            let mut reports = [0, 1, 2, 3].map(|at| values[number / 6_usize.pow(at) % 6]);
             reports[2].is_leader = true;
-            let refuted = refuted(4, &reports, false);
-            let left = (1..).zip(reports).filter(|(id, _)| !refuted.contains(id));
-            let left: Vec<_> = left.map(|(_, report)| report).collect();
-            assert!(left.iter().all(|report| report.digest == left[0].digest), "{reports:?}");
-            let responses = || left.iter().filter_map(|report| report.responses);
-            assert!(!left.is_empty() && responses().min() == responses().max(), "{reports:?}");
+            let losers = losers(voters, &reports, true);
+            let left = (1..).zip(reports).filter(|(id, _)| !losers.contains(id));
+            let left: Vec<_> = left.map(|(_, report)| report.digest).collect();
+            assert!(left.iter().all(|digest| *digest == left[0]), "{reports:?}");
+            let was_served = reports.iter().any(|report| !report.is_paused);
+            assert!(!left.is_empty() || !was_served, "{reports:?}");
         }
     }
 }

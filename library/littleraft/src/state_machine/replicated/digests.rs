@@ -1,11 +1,8 @@
 //! The log entries with which replicas compare their states and responses, and the findings.
 //!
 //! The leader proposes [`Take`](DigestCommand::Take). Each process that this entry names reports
-//! its hashes through the log, so that all replicas evaluate the same reports. A missing report
-//! does not count as agreement.
-//!
-//! A process that started later is never named, so it skips the old comparisons in the log. Their
-//! reports may come from binaries with another digest function.
+//! its hashes through the log, so that all replicas evaluate the same reports. A process that
+//! started later is never named, so it skips the old comparisons in the log.
 
 use std::fmt;
 
@@ -18,21 +15,19 @@ use crate::error::Unavailable;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum DigestCommand {
     /// Requests the digest of the state at this entry from the processes with these ids, of which
-    /// the last is the leader's. Without any, it ends the wait for the reports of a disputed one.
+    /// the last is the leader's. Without any, it ends the wait for the missing reports.
     #[n(0)]
     Take(#[n(0)] Vec<u64>),
-    /// The digest that a replica computed.
+    /// The digest that a replica computed. It replaces an earlier report for the same index.
     #[n(1)]
     Report(#[n(0)] ReplicaId, #[n(1)] DigestReport),
 }
 
-/// The digest of a replica's state at one index. Release 0.3.0 knows only the first two fields.
+/// The digest of a replica's state at one index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct DigestReport {
-    /// The index of the state.
     #[n(0)]
     pub index: u64,
-    /// The digest.
     #[n(1)]
     pub digest: u64,
     /// Whether the library has hashed the state, because the state machine has no `digest`.
@@ -41,19 +36,31 @@ pub(crate) struct DigestReport {
     /// Whether the replica has requested this comparison as the leader.
     #[cbor(n(3), default)]
     pub is_leader: bool,
-    /// Identifies the executable and the type of the state machine.
+    /// Identifies the code of the state machine.
     #[n(4)]
     pub build: Option<u64>,
     /// The hash of the responses since the previous comparison, if the replica has computed all.
     #[n(5)]
     pub responses: Option<u64>,
+    /// The `VERSION` of the state machine. Release 0.4 omits it, and has another hash function.
+    #[n(6)]
+    pub version: Option<u32>,
+    #[cbor(n(7), default)]
+    pub is_paused: bool,
+    /// Whether the process has seen the hash of its state change in an encoding and decoding.
+    #[cbor(n(8), default)]
+    pub is_unstable: bool,
 }
 
-impl DigestReport {
-    /// Returns whether no upgrade can explain a difference between the two reports.
-    pub(crate) fn has_build_of(&self, other: &Self) -> bool {
-        self.build.is_some() && self.build == other.build
-    }
+/// How two reports differ, from the weakest evidence of a divergence to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Difference {
+    /// The digests of two builds differ, as they may after a harmless change of a type.
+    Build,
+    Responses,
+    /// The digests differ, but that of a state is known to depend on its encoding.
+    Encoding,
+    State,
 }
 
 /// A comparison in which another replica had a different state, or different responses.
@@ -62,43 +69,67 @@ impl DigestReport {
 pub struct DigestMismatch {
     /// The index at which the states were compared.
     pub index: u64,
-    /// A replica whose digest differed from this replica's.
+    /// A replica whose digest or responses differed from this replica's.
     pub peer: ReplicaId,
-    /// Whether a majority of the voters had that digest, so that this replica is the one that has
-    /// diverged.
+    /// Whether the states differed, and a majority of the voters had that replica's.
     pub is_outvoted: bool,
+    #[serde(skip)]
+    pub(crate) difference: Difference,
+}
+
+impl DigestMismatch {
+    /// Returns whether an upgrade can explain the difference.
+    #[doc(hidden)]
+    pub fn is_between_builds(&self) -> bool {
+        self.difference == Difference::Build
+    }
 }
 
 impl fmt::Display for DigestMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { index, peer, .. } = self;
         let majority = if self.is_outvoted { " and the majority" } else { "" };
+        let hint = match self.difference {
+            Difference::Responses => {
+                return write!(
+                    f,
+                    "the responses up to index {index} differ from those of replica {peer}, \
+                     although the states are equal; check whether `apply` depends on the order of \
+                     a hash table, for example in the text of an error"
+                );
+            }
+            Difference::Build => {
+                "that is another build, so the states have diverged unless an upgrade is changing \
+                 their type or their digest"
+            }
+            Difference::Encoding => {
+                "this pauses no replica, because the hash changes when the state is encoded and \
+                 decoded, as that of a hash table within bytes does; implement `digest`"
+            }
+            Difference::State => "the states have diverged",
+        };
         write!(
             f,
-            "the state digest at index {index} differs from that of replica {peer}{majority}; \
-             unless an upgrade is changing the digest function, the states have diverged"
+            "the state digest at index {index} differs from that of replica {peer}{majority}; {hint}"
         )
     }
 }
 
-/// The finding that this replica has diverged from the history that the cluster serves.
+/// The reason why this replica is paused. Release 0.4 has also stored a field with the number 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Divergence {
-    /// This replica's report.
+    /// This replica's report in the comparison that has paused it.
     #[n(0)]
     pub(crate) ours: DigestReport,
     /// The index of the last comparison in which it has agreed with a majority, or zero.
     #[n(1)]
     pub(crate) agreed_at: u64,
-    /// A replica of the same executable, which continues.
+    /// A replica that has won.
     #[n(2)]
     pub(crate) peer: ReplicaId,
-    /// Whether the states were equal, and only the responses have differed.
-    #[n(3)]
-    pub(crate) has_equal_state: bool,
-    /// Whether the replica has since restarted with another executable.
+    /// Whether the last comparison had a winner that no missing report could have changed.
     #[cbor(skip)]
-    pub(crate) has_new_build: bool,
+    pub(crate) is_decided: bool,
 }
 
 impl From<Divergence> for Unavailable {
@@ -110,28 +141,24 @@ impl From<Divergence> for Unavailable {
 impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (first, last, peer) = (self.agreed_at + 1, self.ours.index, self.peer);
-        let (subject, exclusion) = if self.has_equal_state {
-            ("responses have", "mark that field of the response `#[serde(skip)]`")
-        } else {
-            ("state has", "implement a `digest` that omits it")
-        };
         write!(
             f,
-            "this replica is paused, because its {subject} diverged from replica {peer} within \
-             entries {first} to {last}; {}; repair one paused replica at a time: stop it, move its \
-             data directory aside, and start it again; if the difference is harmless, {exclusion} \
-             or set `Config::digest_interval = None` instead, either of which ends the pause",
-            if self.has_new_build { NEW_BUILD_HINT } else { CAUSES_HINT }
+            "this replica is paused until its state agrees again, because that state has diverged \
+             from replica {peer} within entries {first} to {last}; {CAUSES_HINT}; {}",
+            if self.is_decided { REPAIR_HINT } else { WAIT_HINT }
         )
     }
 }
 
 const CAUSES_HINT: &str = "usually, `apply` depends on the system clock instead of `context.time`, \
     on random numbers, on the order of a hash table or on a `serde(skip)` field, or the data was \
-    edited or restored from a disk image; correct the program, and restart all replicas, beginning \
-    with those that are not paused";
-const NEW_BUILD_HINT: &str = "its program has changed since, so it resumes by itself if its state \
-    agrees again, and otherwise needs a repair";
+    edited or restored from a disk image; correct the program, or omit a harmless difference from \
+    its `digest`";
+const REPAIR_HINT: &str = "then repair one paused replica at a time: stop it, move its data \
+    directory aside, and start it again";
+const WAIT_HINT: &str = "no majority has decided which state is correct, so keep all data, and \
+    start the voters that are down; if only paused replicas remain, choose the state of one: delete \
+    the file `refuted` in its data directory, and restart it";
 
 #[cfg(test)]
 mod tests {
@@ -152,9 +179,15 @@ mod tests {
     }
 
     #[test]
-    fn report_of_0_3_0_has_no_build() {
+    fn logged_report_of_0_3_0_decodes() {
         let report = DigestReport::from_bytes(Bytes::from_static(&[0x82, 4, 5])).unwrap();
         assert_eq!(report, DigestReport { index: 4, digest: 5, ..DigestReport::default() });
-        assert!(!report.has_build_of(&report));
+    }
+
+    #[test]
+    fn stored_pause_of_0_4_0_decodes_and_advises_no_repair() {
+        let stored = Bytes::from_static(&[0x84, 0x86, 9, 5, 0xf5, 0xf4, 6, 7, 4, 2, 0xf5]);
+        let text = Divergence::from_bytes(stored).unwrap().to_string();
+        assert!(text.contains("replica 2 within entries 5 to 9") && !text.contains("aside"));
     }
 }

@@ -120,12 +120,14 @@ impl SharedStatus {
     pub(crate) fn set_digests(&self, last_match: Option<u64>, mismatch: Option<DigestMismatch>) {
         let mut inner = self.lock();
         inner.status.last_matching_digest = last_match;
-        if let Some(new) = mismatch
-            && mismatch != inner.status.digest_mismatch
-            && inner.is_running()
-        {
+        let shown = inner.status.digest_mismatch;
+        // A repair starts the comparisons anew, which must not clear a lasting mismatch.
+        let mismatch = mismatch.or(shown.filter(|shown| !shown.is_between_builds()));
+        if mismatch != shown && inner.is_running() {
             drop(inner);
-            self.observer.warn(new.to_string());
+            if let Some(new) = mismatch {
+                self.observer.warn(new.to_string());
+            }
             self.set(|status| &mut status.digest_mismatch, mismatch);
         }
     }

@@ -114,8 +114,7 @@ impl<M: RawStateMachine> Applier<M> {
     fn save_snapshot_if_due(&mut self, free_bytes: Option<u64>, permit: Option<SnapshotPermit>) {
         if let Checkpoints::Snapshots(policy) = &mut self.checkpoints
             && !self.workers.cancellation.is_cancelled()
-            && self.comparisons.divergence.is_none()
-            && policy.poll(free_bytes)
+            && policy.poll(free_bytes, self.comparisons.divergence.map(|found| found.ours.index))
         {
             let permit = permit.or_else(|| self.workers.snapshot_permit(None).now_or_never());
             let Some(permit) = permit else {

@@ -1,22 +1,16 @@
-//! The applier's part in the comparisons of the replicas: it hashes the state when the log requests
-//! that, evaluates the reports, and pauses the replica if they show that it has diverged.
+//! The applier's part in the comparisons of the replicas: it collects the reports, and pauses or
+//! resumes the replica according to them.
 //!
-//! A diverged replica applies no further entries. If it restarts with another executable, which may
-//! have corrected a false alarm, it applies entries again. It still serves nothing and reports no
-//! digest until another replica has reported the same state.
+//! A paused replica serves nothing, but keeps applying and reporting, because a later comparison
+//! may show that its state is the correct one.
 
-use std::any::type_name;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::mem;
 
-use littleraft_core::{Codec, Entry, Instant, LogId, ReplicaId};
+use littleraft_core::{Codec, Entry, LogId, Membership, ReplicaId};
 
-use super::{Applier, ApplyWork, Checkpoints};
+use super::Applier;
 use crate::config::Config;
 use crate::error::{FatalCause, StartError, StopReason, StorageError};
-use crate::runtime::host::{Host, TaskKind};
-use crate::runtime::panics::contain_panic;
-use crate::state_machine::encoding::hash::hash;
 use crate::state_machine::raw::RawStateMachine;
 use crate::state_machine::replicated::ReplicatedState;
 use crate::state_machine::replicated::comparison::{Comparison, Verdict};
@@ -31,8 +25,6 @@ use crate::workers::{ComparisonNeed, Report};
 /// reports were lost or members were unavailable, but each one writes to the log. The limit ensures
 /// that an idle cluster eventually stops writing.
 const ATTEMPTS: u32 = 3;
-/// The time between two comparisons is at least this many times the duration of the hashing.
-const DURATION_FACTOR: u32 = 200;
 
 /// What a replica knows from its comparisons.
 pub(crate) struct Comparisons {
@@ -41,51 +33,37 @@ pub(crate) struct Comparisons {
     stop_on_divergence: bool,
     /// The number of comparisons left for the current state.
     attempts_left: u32,
-    need: ComparisonNeed,
+    pub(super) need: ComparisonNeed,
     current: Option<Comparison>,
     /// A digest that has not been reported yet.
     unsent: Option<DigestReport>,
+    /// Whether this process has seen its hash change in an encoding and decoding.
+    is_unstable: bool,
     /// The last index at which a majority had this replica's digest.
     last_match: Option<u64>,
     last_mismatch: Option<DigestMismatch>,
-    /// Set if the state has diverged, and must not be used.
+    /// Set while the replica is paused.
     pub(crate) divergence: Option<Divergence>,
     file: PauseMarker,
 }
 
 impl Comparisons {
-    /// Resumes the pause of an earlier run, unless the application has opted out of the comparison
-    /// that has caused it. This may block.
-    pub(crate) fn open<M: RawStateMachine>(
-        state: &ReplicatedState<M>,
-        file: PauseMarker,
-        config: &Config,
-        host: &dyn Host,
-    ) -> Result<Self, StartError> {
+    /// Continues the pause of an earlier run, unless comparisons are disabled. This may block.
+    pub(crate) fn open(file: PauseMarker, config: &Config) -> Result<Self, StartError> {
         let mut divergence = file.read()?;
-        let is_obsolete = |found: &mut Divergence| {
-            let is_replaced = found.ours.is_automatic && !found.has_equal_state;
-            config.digest_interval.is_none() || (is_replaced && state.digest().is_some())
-        };
-        if divergence.take_if(is_obsolete).is_some() {
+        if divergence.take_if(|_| config.digest_interval.is_none()).is_some() {
             file.remove().map_err(StorageError::from)?;
-        }
-        if let Some(found) = &mut divergence {
-            found.has_new_build = found.ours.build != build_id::<M>(host);
         }
         Ok(Self {
             own: None,
             stop_on_divergence: config.stop_on_divergence,
             attempts_left: 0,
-            need: ComparisonNeed { is_possible: M::HASHING.is_some(), ..ComparisonNeed::default() },
+            need: ComparisonNeed::default(),
             current: None,
             unsent: None,
+            is_unstable: false,
             last_match: None,
-            last_mismatch: divergence.map(|Divergence { ours, peer, .. }| DigestMismatch {
-                index: ours.index,
-                peer,
-                is_outvoted: false,
-            }),
+            last_mismatch: None,
             divergence,
             file,
         })
@@ -99,16 +77,11 @@ impl Comparisons {
         state: &mut ReplicatedState<M>,
     ) {
         self.own = Some((id, process));
+        self.need.is_possible = M::HASHING.is_some();
         // The first comparison covers the responses since the start of the log.
         if state.position().index == 0 {
             state.restart_response_hash();
         }
-    }
-
-    /// Returns whether the state has diverged under this executable, so that no more entries are
-    /// applied.
-    pub(super) fn is_paused(&self) -> bool {
-        self.divergence.is_some_and(|found| !found.has_new_build)
     }
 
     /// Records that an entry other than a digest command was applied.
@@ -129,32 +102,48 @@ impl Comparisons {
     ) -> (Option<DigestReport>, ComparisonNeed) {
         let need = &mut self.need;
         need.is_possible = need.is_possible || self.own.is_some() && state.digest().is_some();
-        need.is_due = self.attempts_left > 0;
+        need.is_due =
+            self.attempts_left == ATTEMPTS || self.attempts_left > 0 && need.is_unconfirmed;
         (self.unsent.take(), *need)
     }
 
-    fn record(&mut self, index: u64, verdict: &Verdict) {
-        self.need.is_disputed = verdict.is_disputed;
-        self.need.is_unconfirmed = !verdict.is_confirmed;
-        if verdict.is_confirmed && verdict.divergence.is_none() {
-            self.last_match = Some(index);
-            if self.attempts_left < ATTEMPTS {
-                // The state has not changed since the digest was taken.
-                self.attempts_left = 0;
-            }
-        }
-        let rank =
-            |mismatch: Option<DigestMismatch>| mismatch.map(|new| (new.index, new.is_outvoted));
-        if rank(verdict.mismatch) > rank(self.last_mismatch) {
-            self.last_mismatch = verdict.mismatch;
+    /// Adds this replica's report, without waiting for it to pass through the log.
+    pub(super) fn add_own(&mut self, report: DigestReport) {
+        self.is_unstable |= report.is_unstable;
+        if let (Some((id, _)), Some(current)) = (self.own, &mut self.current)
+            && current.position.index == report.index
+        {
+            current.reports.insert(id, report);
+            self.unsent = Some(report);
         }
     }
-}
 
-/// Identifies the code of `M`. Its type and version matter if it is not part of the executable, or
-/// if a test runs several releases. The highest bit keeps the size of a report constant.
-fn build_id<M: RawStateMachine>(host: &dyn Host) -> Option<u64> {
-    Some(hash(&(host.executable_id()?, type_name::<M>(), M::VERSION))? | 1 << 63)
+    /// Returns this replica's report once per comparison, as soon as a replica could be paused.
+    fn take_unchecked(&mut self) -> Option<DigestReport> {
+        let current = self.current.as_mut().filter(|current| !current.is_checked)?;
+        let ours = *current.reports.get(&self.own?.0)?;
+        current.is_checked = ours.is_automatic && current.has_diverged_from(&ours);
+        current.is_checked.then_some(ours)
+    }
+
+    /// Returns this replica's report and its verdict, and records what they show.
+    fn judge(&mut self, members: &Membership) -> Option<(DigestReport, Verdict)> {
+        let current = self.current.as_ref().filter(|_| !self.need.is_hashing)?;
+        let ours = *current.reports.get(&self.own?.0)?;
+        let verdict = current.verdict(&ours, members);
+        self.need.is_disputed = verdict.is_disputed;
+        self.need.is_unconfirmed = !verdict.is_confirmed || current.has_diverged_from(&ours);
+        if verdict.is_confirmed {
+            self.last_match = Some(ours.index);
+        }
+        // A mismatch between builds may be harmless, so it neither lasts nor hides another one.
+        let agrees = |id| current.reports.get(&id).is_some_and(|peer| peer.digest == ours.digest);
+        let is_over = |id| agrees(id) || members.member(id).is_none();
+        self.last_mismatch.take_if(|last| last.is_between_builds() && is_over(last.peer));
+        let mismatches = self.last_mismatch.into_iter().chain(verdict.mismatch);
+        self.last_mismatch = mismatches.max_by_key(|mismatch| !mismatch.is_between_builds());
+        Some((ours, verdict))
+    }
 }
 
 impl<M: RawStateMachine> Applier<M> {
@@ -163,139 +152,70 @@ impl<M: RawStateMachine> Applier<M> {
         let position = entry.position;
         let command = DigestCommand::from_bytes(entry.payload.clone())
             .map_err(|error| FatalCause::unknown_format("digest", position, error))?;
-        let current = self.comparisons.current.as_mut();
-        match command {
-            DigestCommand::Take(processes) => {
-                // After a failover, the previous leader's state has no claim to precedence.
-                let closes = |last: &&mut Comparison| {
-                    processes.is_empty() && last.position.term == position.term
-                };
-                if let Some(previous) = current.filter(closes) {
-                    previous.is_closed = true;
-                    self.evaluate()?;
-                }
-                self.comparisons.forget();
-                self.begin_comparison(position, &processes)
+        let Some((id, process)) = self.comparisons.own else { return Ok(()) };
+        match (command, &mut self.comparisons.current) {
+            (DigestCommand::Take(processes), _) if !processes.is_empty() => {
+                self.begin_comparison(position, process, &processes)
             }
-            DigestCommand::Report(by, report) => {
-                if let Some(current) = current.filter(|last| last.position.index == report.index) {
-                    current.reports.insert(by, report);
-                    self.evaluate()?;
-                }
-                Ok(())
+            // After a failover, the previous leader's state has no claim to precedence.
+            (DigestCommand::Take(_), Some(current)) if current.position.term == position.term => {
+                current.is_closed = true
             }
-        }
-    }
-
-    fn begin_comparison(&mut self, position: LogId, processes: &[u64]) -> Result<(), StopReason> {
-        let comparisons = &mut self.comparisons;
-        let Some((_, process)) = comparisons.own.filter(|_| !processes.is_empty()) else {
-            return Ok(());
-        };
-        let responses = self.state.restart_response_hash();
-        if comparisons.is_paused() || comparisons.need.is_hashing || !processes.contains(&process) {
-            return Ok(());
-        }
-        comparisons.current = Some(Comparison::new(position, comparisons.last_match.unwrap_or(0)));
-        comparisons.attempts_left = comparisons.attempts_left.saturating_sub(1);
-        comparisons.need.count += 1;
-        self.hash_state(DigestReport {
-            index: position.index,
-            is_leader: processes.last() == Some(&process),
-            build: build_id::<M>(&*self.workers.host),
-            responses,
-            ..DigestReport::default()
-        })
-    }
-
-    /// Completes `report` with the state machine's digest, or else with a hash of its state.
-    fn hash_state(&mut self, mut report: DigestReport) -> Result<(), StopReason> {
-        let started_at = self.workers.host.monotonic();
-        let mut digest = self.state.digest();
-        if let (None, Some(hashing)) = (digest, M::HASHING) {
-            report.is_automatic = true;
-            let machine = &self.state.machine;
-            if let Ok(Some(copy)) = contain_panic("snapshot", || (hashing.copy)(machine)) {
-                self.hash_in_background(report, started_at, move || (hashing.state)(&copy));
-                return Ok(());
+            (DigestCommand::Take(_), _) => self.comparisons.forget(),
+            (DigestCommand::Report(by, report), Some(current))
+                if by != id && report.index == current.position.index =>
+            {
+                current.reports.insert(by, report);
             }
-            self.state.is_encoding.store(true, Relaxed);
-            digest = contain_panic("encode", || (hashing.state)(machine)).ok().flatten();
-            self.state.is_encoding.store(false, Relaxed);
-            // This pause must not be more frequent than that of a snapshot.
-            if let Checkpoints::Snapshots(policy) = &self.checkpoints {
-                self.comparisons.need.not_before = started_at + policy.min_interval();
-            }
-        }
-        let duration = self.workers.host.monotonic() - started_at;
-        self.finish_hashing(report, digest, duration)
-    }
-
-    fn hash_in_background(
-        &mut self,
-        report: DigestReport,
-        started_at: Instant,
-        hash: impl FnOnce() -> Option<u64> + Send + 'static,
-    ) {
-        let (host, queue) = (self.workers.host.clone(), self.queue.sender());
-        let work = async move {
-            let digest = contain_panic("encode", hash).ok().flatten();
-            let duration = host.monotonic() - started_at;
-            let finish = move |applier: &mut Self| {
-                applier.comparisons.need.is_hashing = false;
-                applier.finish_hashing(report, digest, duration)?;
-                applier.report_progress(0, Duration::ZERO);
-                applier.publish_digests();
-                Ok(())
-            };
-            queue.send(ApplyWork::Call(None, Box::new(finish)));
-        };
-        // Without a thread, this replica's report is missing like that of a stopped one.
-        self.comparisons.need.is_hashing = self.workers.spawn(TaskKind::Maintenance, work).is_ok();
-    }
-
-    fn finish_hashing(
-        &mut self,
-        report: DigestReport,
-        digest: Option<u64>,
-        duration: Duration,
-    ) -> Result<(), StopReason> {
-        let Comparisons { own, need, current, unsent, divergence, .. } = &mut self.comparisons;
-        need.rest = DURATION_FACTOR * duration;
-        need.not_before = need.not_before.max(self.workers.host.after(need.rest));
-        let current = current.as_mut().filter(|current| current.position.index == report.index);
-        let (Some((id, _)), Some(current), Some(digest)) = (own, current, digest) else {
-            return Ok(());
-        };
-        let report = *current.ours.insert(DigestReport { digest, ..report });
-        if divergence.is_none() {
-            current.reports.insert(*id, report);
-            *unsent = Some(report);
+            (DigestCommand::Report(..), _) => {}
         }
         self.evaluate()
     }
 
+    fn begin_comparison(&mut self, position: LogId, process: u64, processes: &[u64]) {
+        let responses = self.state.restart_response_hash();
+        let comparisons = &mut self.comparisons;
+        comparisons.forget();
+        if comparisons.need.is_hashing || !processes.contains(&process) {
+            return;
+        }
+        comparisons.current = Some(Comparison { position, ..Comparison::default() });
+        comparisons.attempts_left = comparisons.attempts_left.saturating_sub(1);
+        comparisons.need.count += 1;
+        let report = DigestReport {
+            index: position.index,
+            is_leader: processes.last() == Some(&process),
+            responses,
+            is_paused: comparisons.divergence.is_some(),
+            is_unstable: comparisons.is_unstable,
+            ..DigestReport::default()
+        };
+        self.hash_state(report);
+    }
+
     /// Acts on the reports that the current comparison has received so far.
-    fn evaluate(&mut self) -> Result<(), StopReason> {
-        let Some(current @ Comparison { ours: Some(ours), .. }) = &self.comparisons.current else {
+    pub(super) fn evaluate(&mut self) -> Result<(), StopReason> {
+        if let Some(ours) = self.comparisons.take_unchecked() {
+            self.check_stability(ours);
+        }
+        let comparisons = &mut self.comparisons;
+        let Some((ours, verdict)) = comparisons.judge(self.state.membership()) else {
             return Ok(());
         };
-        let ours = *ours;
-        let verdict = current.verdict(self.state.membership());
-        if self.comparisons.divergence.is_some() {
-            let has_peer = current.reports.values().any(|theirs| theirs.digest == ours.digest);
-            if has_peer && verdict.mismatch.is_none() {
-                self.set_divergence(None);
-            }
-            return Ok(());
-        }
-        self.comparisons.record(ours.index, &verdict);
-        let is_outvoted = verdict.mismatch.is_some_and(|mismatch| mismatch.is_outvoted);
-        if self.comparisons.stop_on_divergence && (is_outvoted || verdict.divergence.is_some()) {
+        let Verdict { is_disputed, is_decided, lost_to, may_resume, mismatch, .. } = verdict;
+        let is_outvoted = !ours.is_automatic && mismatch.is_some_and(|found| found.is_outvoted);
+        if comparisons.stop_on_divergence && (is_outvoted || is_decided && lost_to.is_some()) {
             return Err(FatalCause::Diverged { index: ours.index }.into());
         }
-        if verdict.divergence.is_some() {
-            self.set_divergence(verdict.divergence);
+        let agreed_at = comparisons.last_match.unwrap_or(0);
+        let divergence = match comparisons.divergence {
+            Some(_) if may_resume => None,
+            Some(_) if is_disputed => return Ok(()),
+            Some(earlier) => Some(Divergence { is_decided, ..earlier }),
+            None => lost_to.map(|peer| Divergence { ours, agreed_at, peer, is_decided }),
+        };
+        if divergence != comparisons.divergence {
+            self.set_divergence(divergence);
         }
         Ok(())
     }
@@ -303,16 +223,17 @@ impl<M: RawStateMachine> Applier<M> {
     /// Pauses the replica or, with `None`, lets it serve again.
     fn set_divergence(&mut self, divergence: Option<Divergence>) {
         let file = &self.comparisons.file;
-        if let Err(error) = divergence.map_or_else(|| file.remove(), |found| file.write(found)) {
-            self.workers.warn(format!("cannot record whether the state has diverged: {error}"));
-        }
-        self.comparisons.divergence = divergence;
-        if divergence.is_some() {
-            // The others need this replica's report, which it cannot propose as a paused leader.
-            self.report_progress(0, Duration::ZERO);
-            self.comparisons.forget();
-        } else {
-            tracing::info!(id = %self.workers.status.get().id, "the state agrees again");
+        let stored = match (mem::replace(&mut self.comparisons.divergence, divergence), divergence)
+        {
+            (None, Some(new)) => file.write(new),
+            (_, Some(_)) => Ok(()),
+            (_, None) => {
+                tracing::info!(id = %self.workers.status.get().id, "the replica serves again");
+                file.remove()
+            }
+        };
+        if let Err(error) = stored {
+            self.workers.warn(format!("cannot record whether the replica is paused: {error}"));
         }
         self.workers.report(Report::Diverged(divergence));
         self.publish_divergence();

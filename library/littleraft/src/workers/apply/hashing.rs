@@ -1,0 +1,101 @@
+//! Computes this replica's report for a comparison, and limits the time that this takes.
+
+use std::any::type_name;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use littleraft_core::Instant;
+
+use super::{Applier, ApplyWork, Checkpoints};
+use crate::runtime::host::{Host, TaskKind};
+use crate::runtime::panics::contain_panic;
+use crate::state_machine::encoding::hash::hash;
+use crate::state_machine::raw::RawStateMachine;
+use crate::state_machine::replicated::digests::DigestReport;
+
+/// The time between two comparisons is at least this many times the duration of the hashing.
+const DURATION_FACTOR: u32 = 200;
+
+impl<M: RawStateMachine> Applier<M> {
+    /// Completes `report` with the state machine's digest, or else with a hash of its state.
+    pub(super) fn hash_state(&mut self, mut report: DigestReport) {
+        (report.build, report.version) = (build_id::<M>(&*self.workers.host), Some(M::VERSION));
+        let started_at = self.workers.host.monotonic();
+        match self.state.digest() {
+            Some(digest) => {
+                let duration = self.workers.host.monotonic() - started_at;
+                self.finish_hashing(Some(DigestReport { digest, ..report }), duration);
+            }
+            None => self.traverse(move |machine| {
+                let digest = (M::HASHING?.state)(machine)?;
+                Some(DigestReport { digest, is_automatic: true, ..report })
+            }),
+        }
+    }
+
+    /// Corrects `report` if the hash changes when the state is encoded and decoded. That costs as
+    /// much as a snapshot, so it is checked only once two hashes differ.
+    pub(super) fn check_stability(&mut self, report: DigestReport) {
+        self.traverse(move |machine| {
+            (M::HASHING?.is_unstable)(machine)
+                .then_some(DigestReport { is_unstable: true, ..report })
+        });
+    }
+
+    /// Computes a report from a copy of the state in the background, or else from the state itself.
+    fn traverse(&mut self, compute: impl FnOnce(&M) -> Option<DigestReport> + Send + 'static) {
+        let Some(hashing) = M::HASHING else { return };
+        let compute = |machine: &M| contain_panic("encode", || compute(machine)).ok().flatten();
+        let started_at = self.workers.host.monotonic();
+        if let Ok(Some(copy)) = contain_panic("snapshot", || (hashing.copy)(&self.state.machine)) {
+            return self.hash_in_background(move || compute(&copy), started_at);
+        }
+        self.state.is_encoding.store(true, Relaxed);
+        let report = compute(&self.state.machine);
+        self.state.is_encoding.store(false, Relaxed);
+        // This delay of `apply` must not be more frequent than that of a snapshot.
+        if let Checkpoints::Snapshots(policy) = &self.checkpoints {
+            self.comparisons.need.not_before = started_at + policy.min_interval();
+        }
+        self.finish_hashing(report, self.workers.host.monotonic() - started_at);
+    }
+
+    fn hash_in_background(
+        &mut self,
+        compute: impl FnOnce() -> Option<DigestReport> + Send + 'static,
+        started_at: Instant,
+    ) {
+        let (host, queue) = (self.workers.host.clone(), self.queue.sender());
+        let work = async move {
+            let report = compute();
+            let duration = host.monotonic() - started_at;
+            let finish = move |applier: &mut Self| {
+                applier.comparisons.need.is_hashing = false;
+                applier.finish_hashing(report, duration);
+                applier.evaluate()?;
+                applier.report_progress(0, Duration::ZERO);
+                applier.publish_digests();
+                applier.poll_snapshot_policy();
+                Ok(())
+            };
+            queue.send(ApplyWork::Call(None, Box::new(finish)));
+        };
+        // Without a thread, this replica's report is missing like that of a stopped one.
+        self.comparisons.need.is_hashing = self.workers.spawn(TaskKind::Maintenance, work).is_ok();
+    }
+
+    fn finish_hashing(&mut self, report: Option<DigestReport>, duration: Duration) {
+        let need = &mut self.comparisons.need;
+        need.rest = DURATION_FACTOR * duration;
+        need.not_before = need.not_before.max(self.workers.host.after(need.rest));
+        if let Some(report) = report {
+            self.comparisons.add_own(report);
+        }
+    }
+}
+
+/// Identifies the code of `M`. Its type matters if a test runs several releases. The highest bit
+/// keeps the size of a report constant.
+fn build_id<M: RawStateMachine>(host: &dyn Host) -> Option<u64> {
+    Some(hash(&(host.executable_id()?, type_name::<M>()))? | 1 << 63)
+}
