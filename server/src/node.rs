@@ -1,6 +1,7 @@
 //! The API's handle to the replica. It proposes commands, makes reads linearizable, and converts
 //! failures to etcd's gRPC errors.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ use crate::status::{
     unavailable_status,
 };
 use crate::store::{
-    CommandResponse, LeaseQuery, LeaseQueryResponse, LeaseTime, Rejection, Store, encode,
+    CommandResponse, LeaseQuery, LeaseQueryResponse, LeaseTime, Reader, Rejection, Store, encode,
     encode_for, txn_cost,
 };
 use crate::work::offload;
@@ -350,30 +351,27 @@ impl Node {
         never.expect_err("wait should end only when the replica stops")
     }
 
-    /// Returns a flag that is set when `stopping` is set or a repair invalidates the store.
+    /// Returns a flag that is set when `stopping` is set, or a repair or a pause closes the store.
     pub fn closing(&self, mut stopping: watch::Receiver<bool>) -> watch::Receiver<bool> {
         let (closing, receiver) = watch::channel(false);
         let replica = self.replica.clone();
         tokio::spawn(async move {
-            let repairing = async {
-                wait_for_status(&replica, |status| {
-                    status.stopped.is_some() || replica.is_repairing()
-                })
-                .await;
-                replica.is_repairing()
+            let interrupted = async {
+                let is_closed = |status: &_| is_store_closed(&replica, status);
+                wait_for_status(&replica, is_closed).await.stopped.is_none()
             };
             tokio::select! {
                 _ = stopping.wait_for(|stop| *stop) => {}
-                true = repairing => {}
+                true = interrupted => {}
             }
             closing.send_replace(true);
         });
         receiver
     }
 
-    /// Returns whether the replica has dropped the store for a repair.
-    pub fn is_repairing(&self) -> bool {
-        self.replica.is_repairing()
+    /// Returns whether the member can serve again after its API has been closed.
+    pub fn can_continue(&self, reader: &Reader) -> bool {
+        can_continue(&self.replica, reader)
     }
 
     /// Starts a graceful shutdown of the replica without waiting for it.
@@ -421,6 +419,22 @@ pub async fn wait_for_status<M: RawStateMachine>(
         // Stopping the replica also changes its status, so the next iteration detects the stop.
         drop(replica.status_when(move |current| current.revision > status.revision).await);
     }
+}
+
+/// Returns whether the API must not use the store, because the replica has stopped, is being
+/// repaired or is paused. Watches and serializable reads bypass the replica, which would reject them.
+pub fn is_store_closed(replica: &Replica<Store>, status: &ReplicaStatus) -> bool {
+    status.stopped.is_some() || replica.is_repairing() || is_paused(status)
+}
+
+/// Returns whether the replica has lost a comparison that a missing member may still decide.
+pub fn is_paused(status: &ReplicaStatus) -> bool {
+    status.apply_error.as_ref().is_some_and(|error| error.kind == ErrorKind::InvalidData)
+}
+
+/// Returns whether the replica runs, and its store is either intact or being repaired.
+pub fn can_continue(replica: &Replica<Store>, reader: &Reader) -> bool {
+    replica.status().stopped.is_none() && (replica.is_repairing() || reader.failure().is_none())
 }
 
 fn read_error_status(error: ReadError) -> Status {

@@ -1,4 +1,4 @@
-//! The API of a member that is starting, or has closed its store for a repair.
+//! The API of a member that is starting, or has closed its store for a repair or a pause.
 
 use axum::Router;
 use axum::extract::Request;
@@ -10,6 +10,7 @@ use tonic::{Code, Status};
 
 use super::health::{health_response, repair_wait_reason};
 use super::http::json_response;
+use crate::node::is_paused;
 use crate::port::http::is_grpc;
 
 /// Returns a router that reports the member as alive but unhealthy, and rejects all other requests
@@ -26,9 +27,14 @@ pub fn router(reason: impl Fn() -> String + Clone + Send + Sync + 'static) -> Ro
     })
 }
 
-/// Returns the [`router`] that reports the state of a repair.
+/// Returns the [`router`] that reports the state of a repair or a pause.
 pub fn repairing(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
-    router(move || repair_wait_reason(&status()).unwrap_or_else(|| "repair in progress".into()))
+    router(move || match status() {
+        status if is_paused(&status) => {
+            "the member is paused, because its state has diverged".into()
+        }
+        status => repair_wait_reason(&status).unwrap_or_else(|| "repair in progress".into()),
+    })
 }
 
 fn respond(request: &Request, reason: &str) -> Response {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use littleraft::error::{StartError, StopReason};
+use littleraft::status::Status;
 use littleraft::{Builder, Replica};
 use littleraft_admin::cli::Staging;
 use littleraft_admin::step_down;
@@ -24,7 +25,7 @@ use super::{
 use crate::api::unavailable;
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
-use crate::node::wait_for_status;
+use crate::node::{can_continue, is_store_closed, wait_for_status};
 use crate::store::{Reader, Store, StoreError};
 
 /// How long the leadership transfer can delay the shutdown. Together with the grace period for
@@ -75,7 +76,7 @@ pub(super) fn serve(
     };
     let stop_reason = loop {
         let opened = shared.lock();
-        let is_running = !replica.is_repairing() && replica.status().stopped.is_none();
+        let is_running = !is_store_closed(&replica, &replica.status());
         if let Some(reader) = opened.reader.as_ref().filter(|_| is_running) {
             let tokens = first_tokens.take().map_or_else(|| tokens(config), Ok)?;
             monitoring.metrics.add_store(reader.clone(), config.quota_bytes);
@@ -88,7 +89,7 @@ pub(super) fn serve(
             });
             drop(runtime);
             monitoring.metrics.remove_store();
-            if *stopping.borrow() || !replica.is_repairing() {
+            if *stopping.borrow() || !can_continue(&replica, reader) {
                 break stop_reason;
             }
             runtime = api_runtime()?;
@@ -208,10 +209,9 @@ fn corruption(text: String) -> io::Error {
 }
 
 /// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or
-/// `None` if the store is being repaired, or has failed while the replica is still running.
+/// `None` if it is paused or being repaired, or if the store has failed while it is still running.
 async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason> {
-    let stopped =
-        || wait_for_status(replica, |status| status.stopped.is_some() || replica.is_repairing());
+    let stopped = || wait_for_status(replica, |status| is_store_closed(replica, status));
     // Monitor the store directly, because the replica would not detect a store failure until the
     // next write.
     let error = tokio::select! {
@@ -229,12 +229,12 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
     stopped().await.stopped
 }
 
-/// Waits for a repair to finish. Returns `false` if it failed or a shutdown signal arrived.
+/// Waits for a repair or a pause to end. Returns `false` if the replica has stopped, or a shutdown
+/// signal arrived.
 async fn wait_for_repair(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
+    let is_over = |status: &Status| status.stopped.is_some() || !is_store_closed(replica, status);
     tokio::select! {
-        _ = wait_for_status(replica, |_| !replica.is_repairing()) => {
-            replica.status().stopped.is_none()
-        }
+        status = wait_for_status(replica, is_over) => status.stopped.is_none(),
         _ = stopping.wait_for(|stop| *stop) => false,
     }
 }

@@ -257,7 +257,7 @@ async fn serve_api(
     if let Some(compacting) = compacting {
         compacting.abort();
     }
-    if !api.node.is_repairing() || *stopping.borrow() {
+    if !api.node.can_continue(&api.reader) || *stopping.borrow() {
         api.node.begin_stop();
     }
     if let Some(traces) = &api.traces {

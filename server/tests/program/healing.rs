@@ -14,7 +14,7 @@ use littleraft_test_support::until;
 
 use crate::common::tmpfs::Disk;
 use crate::common::{Server, TWO_AND_A_WITNESS, http};
-use crate::ctl::{ctl, members, retry};
+use crate::ctl::{ctl, ctl_at, members, retry, text};
 
 const VALUE: &str = "a value that is found in the files";
 const WAITING: &str = "cannot enter a cluster yet";
@@ -106,15 +106,11 @@ fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
     assert_eq!(retry(&servers[2].client_url, &["get", "newest"]), "newest\nx\n");
 }
 
-/// The store's checksums are valid, so only a comparison with the other members detects the
-/// problem.
-#[test]
-fn member_with_a_diverged_store_stops_until_it_is_wiped() {
-    let mut servers = three(&[]);
-    retry(&servers[2].client_url, &["get", "key"]);
-    servers[2].stop();
-    let mut store =
-        Store::open(&data(&servers[2]).join("state/store.redb")).expect("store should open");
+/// Stops a server, and changes the value of `key` in its store.
+fn edit_store(server: &mut Server) {
+    retry(&server.client_url, &["get", "key"]);
+    server.stop();
+    let mut store = Store::open(&data(server).join("state/store.redb")).expect("store should open");
     let (position, library) = store.last_persisted().unwrap_or_default();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
@@ -123,8 +119,14 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     }));
     assert!(store.execute(position, 0, &put).is_ok());
     store.commit(position, &library).expect("commit should succeed");
-    drop(store);
+}
 
+/// The store's checksums are valid, so only a comparison with the other members detects the
+/// problem.
+#[test]
+fn member_with_a_diverged_store_stops_until_it_is_wiped() {
+    let mut servers = three(&[]);
+    edit_store(&mut servers[2]);
     servers[2].restart();
     // An unchanged state is not compared again.
     retry(&servers[0].client_url, &["put", "later", "x"]);
@@ -138,6 +140,26 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     wipe(&mut servers[2]);
     servers[2].restart();
     await_repaired(&servers[2]);
+}
+
+#[test]
+fn member_that_loses_a_tie_serves_nothing_until_the_majority_decides() {
+    let mut servers = three(&[]);
+    // With the longer log, the diverged member is elected, and wins the tie.
+    servers[1].stop();
+    retry(&servers[0].client_url, &["put", "later", "x"]);
+    edit_store(&mut servers[0]);
+    servers[2].stop();
+    servers[..2].iter_mut().for_each(Server::restart);
+    until("the correct member to pause", || {
+        let read = ctl_at(&servers[1].client_url, &["get", "key", "--consistency=s"]);
+        text(&read.stderr).contains("its state has diverged")
+    });
+
+    servers[2].restart();
+    until("the diverged member to exit", || servers[0].exit_status().is_some());
+    let value = retry(&servers[1].client_url, &["get", "key", "--print-value-only"]);
+    assert_eq!(value.trim(), VALUE);
 }
 
 /// Moves a stopped server's data onto a separate file system.
