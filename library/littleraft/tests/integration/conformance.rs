@@ -1,11 +1,12 @@
 //! Tests for the state machine checks in `littleraft_testing`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Instant, UNIX_EPOCH};
 
+use indexmap::IndexMap;
 use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -40,6 +41,57 @@ fn hash_maps_cause_no_false_alarm() {
         }
     }
     littleraft_testing::state_machine(Map::default, 0..30).unwrap();
+}
+
+#[test]
+fn order_that_equality_ignores_is_detected() {
+    state_machine! {
+        Queue { jobs: IndexMap<u8, ()> }
+        type Command = HashMap<u8, ()>;
+        type Response = ();
+        fn apply(&mut self, jobs: Self::Command, _: &Context) {
+            self.jobs.extend(jobs);
+        }
+    }
+    let jobs = (0..30).map(|job| (job, ())).collect();
+    let checked = littleraft_testing::state_machine(Queue::default, [jobs]);
+    assert_broken(checked, "the same commands", "digests differ at command 0");
+}
+
+#[test]
+fn free_list_that_a_restore_reorders_is_detected() {
+    /// Like a slab, it reuses the last freed slot, but the lowest one after a restore.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    struct Arena {
+        used: BTreeSet<usize>,
+        #[serde(skip)]
+        freed: Vec<usize>,
+    }
+
+    impl PartialEq for Arena {
+        fn eq(&self, other: &Self) -> bool {
+            self.used.len() == other.used.len()
+        }
+    }
+
+    impl StateMachine for Arena {
+        type Command = Option<usize>;
+        type Response = ();
+
+        fn apply(&mut self, removed: Option<usize>, _: &Context) {
+            if let Some(slot) = removed {
+                self.used.remove(&slot);
+                self.freed.push(slot);
+            } else {
+                let lowest = (0..).find(|slot| !self.used.contains(slot));
+                self.used.extend(self.freed.pop().or(lowest));
+            }
+        }
+    }
+
+    let commands = [None; 5].into_iter().chain([Some(0), Some(3), Some(1), None]);
+    let checked = littleraft_testing::state_machine(Arena::default, commands);
+    assert_broken(checked, "snapshot restores", "digests differ at command 8");
 }
 
 #[test]

@@ -27,7 +27,8 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 /// Checks that a state machine is deterministic, that its snapshots are complete, and that its
 /// commands and responses survive encoding. `factory` returns the initial state.
 ///
-/// States and responses are compared with `==`, so `PartialEq` must cover all replicated data. A
+/// States and responses are compared with `==`, so `PartialEq` must cover all replicated data.
+/// States must also have the same [digest](littleraft::StateMachine::digest), as in production. A
 /// state machine that stores its state on disk can compare its contents, and should use
 /// [`durable_state_machine`].
 ///
@@ -285,9 +286,14 @@ impl Step {
         M: RawStateMachine + PartialEq + Debug,
     {
         self.compare(requirement, "states", one, other)?;
-        self.compare(requirement, "digests", &one.digest(), &other.digest())?;
+        self.compare(requirement, "digests", &digest(one), &digest(other))?;
         self.compare(requirement, "timers", &one.next_deadline(), &other.next_deadline())
     }
+}
+
+/// Returns what the replicas compare.
+fn digest<M: RawStateMachine>(machine: &M) -> Option<u64> {
+    machine.digest().or_else(|| (M::HASHING?.state)(machine))
 }
 
 fn snapshot<M: RawStateMachine>(

@@ -13,6 +13,7 @@ use littleraft::status::Status;
 use littleraft::{Pending, Replica};
 use tokio::time::{sleep, timeout};
 
+use super::ending::assert_not_diverged;
 use super::{TICK, TestCluster};
 
 /// The time within which a cluster without faults must recover.
@@ -41,15 +42,7 @@ impl<M: RawStateMachine> TestCluster<M> {
             let reasons: Vec<_> = self.members().iter().map(describe).collect();
             panic!("the replicas have not caught up within {RECOVERY_TIMEOUT:?}: {reasons:#?}");
         };
-        for replica in self.members() {
-            if let Some(mismatch) = replica.status().digest_mismatch {
-                panic!(
-                    "replica {} has found different digests, so `apply` is not deterministic: \
-                     {mismatch:?}",
-                    replica.id()
-                );
-            }
-        }
+        self.members().iter().for_each(|replica| assert_not_diverged(&replica.status()));
         let (first, expected) = reads.remove(0);
         for (id, read) in reads {
             assert!(

@@ -86,20 +86,19 @@ impl<M: RawStateMachine> App<M> {
     /// Compares a part of the state throughout the run, such as `Clone::clone`. The test fails as
     /// soon as two replicas have different values at the same log index, and names that index.
     ///
-    /// [Digests](littleraft::StateMachine::digest) are always compared in this way, and so are the
-    /// responses of a state machine that has a
-    /// [`RESPONSE_ENCODING`](RawStateMachine::RESPONSE_ENCODING). The order of the bytes in a
-    /// response is ignored, because that of a `HashMap` is arbitrary.
+    /// The [digests](littleraft::StateMachine::digest) that production compares are always compared
+    /// in this way, and so are the responses of a state machine that has a
+    /// [`RESPONSE_ENCODING`](RawStateMachine::RESPONSE_ENCODING). The order of maps and sequences in
+    /// a response is ignored, because that of a `HashMap` is arbitrary.
     ///
-    /// `value` runs after each entry, or after each commit of a durable state machine, and after a
-    /// snapshot is restored. A large value is compared less often: one entry is skipped for each
-    /// 16 KiB of its `Debug` text, up to a sixteenth of the log, so end such a test with
-    /// [`assert_agreement`](crate::TestCluster::assert_agreement). The latest 100,000 values are
-    /// kept for lagging replicas. Replicas with different types of state machine are not compared.
+    /// `value` runs after each entry, or after each commit of a durable state machine, after a
+    /// snapshot is restored, and at the end of the run. A large value is compared less often: one
+    /// entry is skipped for each 16 KiB of its `Debug` text, up to a sixteenth of the log. The
+    /// library's hash skips one for each KiB of the state. The latest 100,000 values are kept for
+    /// lagging replicas. Replicas with different types of state machine are not compared.
     ///
     /// To compare a durable state after each command, wait for each response before you send the
-    /// next command. Without this method or a digest, a difference in the state goes unnoticed if a
-    /// later command overwrites it.
+    /// next command.
     pub fn compare<T: PartialEq + Debug + Send + 'static>(
         mut self,
         value: impl Fn(&M) -> T + Send + Sync + 'static,

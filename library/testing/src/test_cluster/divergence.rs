@@ -7,6 +7,7 @@ use std::collections::btree_map::Entry;
 use std::fmt::{self, Debug};
 use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use littleraft::raw::RawStateMachine;
 use littleraft_core::SnapshotMeta;
@@ -19,6 +20,8 @@ const VALUES_MAX: usize = 100_000;
 /// After a comparison of states, one entry is skipped for each this many bytes of their `Debug`
 /// text, so that the time of a test does not grow with the square of its length.
 const STATE_BYTES_PER_ENTRY: usize = 16 << 10;
+/// Likewise for the encoding of a state that is hashed. This is lower, because every test pays it.
+const HASHED_BYTES_PER_ENTRY: usize = 1 << 10;
 /// The entries between two comparisons are at most this fraction of all entries.
 const GAP_DIVISOR: u64 = 16;
 /// The length of the part of a response that a failure shows.
@@ -33,8 +36,11 @@ pub(super) type Projection<M> = Arc<dyn Fn(&M, &Comparison<'_>) + Send + Sync>;
 #[derive(Default)]
 pub(super) struct Values {
     first: Mutex<BTreeMap<Key, (u64, Box<dyn Any + Send>)>>,
-    /// The last index of each range in which states are skipped, by cluster and first index.
-    gaps: Mutex<BTreeMap<(u64, u64), u64>>,
+    /// The last index of each range in which states are skipped, by subject, cluster and first
+    /// index.
+    gaps: Mutex<BTreeMap<(&'static str, u64, u64), u64>>,
+    /// Set at the end of a run, after which no state is skipped.
+    pub(super) is_ending: AtomicBool,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +56,8 @@ struct Key {
 pub(super) struct Comparison<'a> {
     values: &'a Values,
     host: u64,
-    at: &'a SnapshotMeta,
+    cluster: u64,
+    index: u64,
     machine_type: TypeId,
 }
 
@@ -60,28 +67,31 @@ pub(super) fn comparer<M: RawStateMachine>(
     host: u64,
     projection: Option<Projection<M>>,
 ) -> Comparer {
-    Box::new(move |at, machine, response| {
-        let comparison = Comparison { values: &values, host, at, machine_type: TypeId::of::<M>() };
+    let last = Mutex::new(None);
+    Arc::new(move |at, machine, response| {
+        let at = at.map(|at| (at.membership.cluster, at.position.index));
+        let Some((cluster, index)) = at.or(*last.lock()) else { return };
+        *last.lock() = machine.and(Some((cluster, index)));
+        let machine_type = TypeId::of::<M>();
+        let comparison = Comparison { values: &values, host, cluster, index, machine_type };
         if let Some(response) = response.and_then(<dyn Any>::downcast_ref)
-            && let Some(encoding) = M::RESPONSE_ENCODING
-            && let Ok(bytes) = encoding.encode(response)
+            && let Some(response) = Response::new::<M>(response)
         {
-            comparison.assert_equal("encoded responses", Response::new(&bytes));
+            comparison.assert_equal("encoded responses", response);
         }
         if let Some(machine) = machine.and_then(<dyn Any>::downcast_ref::<M>) {
             if let Some(projection) = &projection {
                 projection(machine, &comparison);
             }
-            if let Some(digest) = machine.digest() {
-                comparison.assert_equal("digests", digest);
-            }
+            comparison.assert_equal_digests(machine);
         }
     })
 }
 
 /// Receives the fields of an `Observation::Applied`, and panics if the replica has diverged.
+/// Without a position, it uses the last one.
 pub(super) type Comparer =
-    Box<dyn Fn(&SnapshotMeta, Option<&dyn Any>, Option<&dyn Any>) + Send + Sync>;
+    Arc<dyn Fn(Option<&SnapshotMeta>, Option<&dyn Any>, Option<&dyn Any>) + Send + Sync>;
 
 impl Comparison<'_> {
     /// Compares a part of the state, unless a large one was compared shortly before this index.
@@ -89,30 +99,51 @@ impl Comparison<'_> {
     where
         T: PartialEq + Debug + Send + 'static,
     {
-        let (cluster, index) = (self.at.membership.cluster, self.at.position.index);
+        let gap = |value: &T| format!("{value:?}").len() / STATE_BYTES_PER_ENTRY;
+        self.assert_equal_unless_skipped("states", value, gap);
+    }
+
+    /// Compares what the replicas compare in production.
+    fn assert_equal_digests<M: RawStateMachine>(&self, machine: &M) {
+        if let Some(digest) = machine.digest() {
+            self.assert_equal("digests", digest);
+        } else if let Some(hashing) = M::HASHING {
+            let gap = |_: &_| (hashing.size)(machine) / HASHED_BYTES_PER_ENTRY;
+            self.assert_equal_unless_skipped("hashes", || (hashing.state)(machine), gap);
+        }
+    }
+
+    /// The first replica that compares a value skips the next `gap` entries for all of them.
+    fn assert_equal_unless_skipped<T: PartialEq + Debug + Send + 'static>(
+        &self,
+        subject: &'static str,
+        value: impl FnOnce() -> T,
+        gap: impl FnOnce(&T) -> usize,
+    ) {
+        let Self { cluster, index, .. } = *self;
         let mut gaps = self.values.gaps.lock();
-        let previous = gaps.range((cluster, 0)..=(cluster, index)).next_back();
-        if previous.is_some_and(|(_, last)| index <= *last) {
+        let previous = gaps.range((subject, cluster, 0)..=(subject, cluster, index)).next_back();
+        let is_skipped = previous.is_some_and(|(_, last)| index <= *last);
+        if is_skipped && !self.values.is_ending.load(Ordering::Relaxed) {
             return;
         }
         let value = value();
-        if let Entry::Vacant(gap) = gaps.entry((cluster, index + 1))
-            && let bytes = format!("{value:?}").len()
-            && let length @ 1.. = (index / GAP_DIVISOR).min((bytes / STATE_BYTES_PER_ENTRY) as u64)
+        if let Entry::Vacant(vacant) = gaps.entry((subject, cluster, index + 1))
+            && let length @ 1.. = (index / GAP_DIVISOR).min(gap(&value) as u64)
         {
-            gap.insert(index + length);
+            vacant.insert(index + length);
         }
-        self.assert_equal("states", value);
+        self.assert_equal(subject, value);
     }
 
     /// Panics if a replica, including this one before a restart, had another value at this index.
-    pub(super) fn assert_equal<T>(&self, subject: &'static str, value: T)
+    fn assert_equal<T>(&self, subject: &'static str, value: T)
     where
         T: PartialEq + Debug + Send + 'static,
     {
-        let index = self.at.position.index;
+        let Self { cluster, index, .. } = *self;
         let types = [self.machine_type, TypeId::of::<T>()];
-        let key = Key { index, cluster: self.at.membership.cluster, subject, types };
+        let key = Key { index, cluster, subject, types };
         let mut values = self.values.first.lock();
         let Some((first_host, first)) = values.get(&key) else {
             values.insert(key, (self.host, Box::new(value)));
@@ -148,17 +179,22 @@ fn excerpts(texts: [String; 2]) -> [String; 2] {
     })
 }
 
-/// An encoded response. The order of its bytes is ignored, because correct replicas encode a
-/// `HashMap` in different orders.
+/// A response's hash, and the start of its encoding.
 struct Response {
     hash: u64,
     start: Vec<u8>,
 }
 
 impl Response {
-    fn new(bytes: &[u8]) -> Self {
-        let hash = bytes.iter().map(|byte| mix(u64::from(*byte) + 1)).fold(0, u64::wrapping_add);
-        Self { hash, start: bytes[..bytes.len().min(SHOWN_BYTES)].to_vec() }
+    /// Without the library's hash, the order of the bytes is ignored, because correct replicas
+    /// encode a `HashMap` in different orders.
+    fn new<M: RawStateMachine>(response: &M::Response) -> Option<Self> {
+        let bytes = M::RESPONSE_ENCODING?.encode(response).ok()?;
+        let hash = match M::HASHING {
+            Some(hashing) => (hashing.response)(response)?,
+            None => bytes.iter().map(|byte| mix(u64::from(*byte) + 1)).fold(0, u64::wrapping_add),
+        };
+        Some(Self { hash, start: bytes[..bytes.len().min(SHOWN_BYTES)].to_vec() })
     }
 }
 

@@ -4,20 +4,21 @@ use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use std::{fs, mem};
+use std::{fs, mem, thread};
 
 use littleraft::config::Config;
-use littleraft::error::StartError;
+use littleraft::error::{ReadError, StartError};
 use littleraft::internal::{self, VirtualProcess, VirtualTimeGuard, Work};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
-use littleraft::{Builder, Replica};
+use littleraft::{Builder, Pending, Replica};
 use send_wrapper::SendWrapper;
 use tempfile::TempDir;
 use tokio::time::sleep_until;
@@ -42,6 +43,7 @@ pub(super) struct Settings {
     /// The number of initial members.
     pub(super) voters: u64,
     pub(super) has_frequent_snapshots: bool,
+    pub(super) allows_divergence: bool,
     /// The duration of each kind of work, unless it is the default.
     pub(super) durations: BTreeMap<Work, Duration>,
 }
@@ -51,7 +53,7 @@ pub(super) struct Settings {
 pub(super) struct Hosts {
     pub(super) shared: Arc<Shared>,
     pub(super) settings: Settings,
-    values: Arc<Values>,
+    pub(super) values: Arc<Values>,
     /// Holds the files of durable state machines.
     dir: TempDir,
     hosts: RefCell<BTreeMap<u64, Host>>,
@@ -79,6 +81,25 @@ pub(super) struct Running {
     pub(super) replica: AnyReplica,
     /// Reads the status of the replica, whatever the type of its state machine.
     pub(super) status: Rc<dyn Fn() -> Status>,
+    /// Compares the state once it has reached an index.
+    pub(super) compare: Rc<dyn Fn(u64) -> Pending<thread::Result<()>, ReadError>>,
+}
+
+impl Running {
+    fn new<M: RawStateMachine>(replica: &Replica<M>, comparer: Comparer) -> Self {
+        let (for_status, for_read) = (replica.clone(), replica.clone());
+        let compare = move |index| {
+            let comparer = comparer.clone();
+            for_read.read_at_least(index, move |machine| {
+                catch_unwind(AssertUnwindSafe(|| comparer(None, Some(machine), None)))
+            })
+        };
+        Self {
+            replica: Box::new(replica.clone()),
+            status: Rc::new(move || for_status.status()),
+            compare: Rc::new(compare),
+        }
+    }
 }
 
 impl Hosts {
@@ -177,19 +198,20 @@ impl Hosts {
     ) -> Result<Replica<M>, StartError> {
         let disk = self.get(id).hardware.disk.clone();
         let name = app.groups.map_or(id.to_string(), |_| format!("{id} in group {group}"));
-        let comparer = app.comparer(self.values.clone(), id);
-        let starter = self.starter(id, name, Some(comparer), self.settings.has_frequent_snapshots);
+        let Settings { has_frequent_snapshots, allows_divergence, .. } = self.settings;
+        let comparer: Comparer = if allows_divergence {
+            Arc::new(|_, _, _| {})
+        } else {
+            app.comparer(self.values.clone(), id)
+        };
+        let starter = self.starter(id, name, Some(comparer.clone()), has_frequent_snapshots);
         let replica = app.start(group, builder.virtual_process(starter), Arc::new(disk))?;
         let process = self.get(id).processes.last().cloned();
         let process = process.expect("replica should have a process");
         for task in app.tasks(&replica) {
             process.borrow_mut().spawn(task);
         }
-        let handle = replica.clone();
-        let running = Running {
-            replica: Box::new(replica.clone()),
-            status: Rc::new(move || handle.status()),
-        };
+        let running = Running::new(&replica, comparer);
         let previous = self.get(id).running.get_or_insert_default().insert(group, running);
         drop(previous);
         Ok(replica)

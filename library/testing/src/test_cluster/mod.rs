@@ -4,6 +4,7 @@ mod agreement;
 mod app;
 mod conditions;
 mod divergence;
+mod ending;
 mod faults;
 #[cfg(feature = "groups")]
 mod groups;

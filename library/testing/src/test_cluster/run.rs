@@ -17,8 +17,9 @@ use littleraft::status::Status;
 use send_wrapper::SendWrapper;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
+use super::ending::check_ending;
 use super::hosts::{Host, Hosts, Running, Settings};
 use super::{App, TestCluster};
 
@@ -45,8 +46,12 @@ littleraft_core::impl_debug!(Test<M: RawStateMachine> { settings, learners, seed
 impl<M: RawStateMachine> Test<M> {
     /// Creates a test in which each host runs `app`.
     pub fn new(app: App<M>) -> Self {
-        let settings =
-            Settings { voters: 3, has_frequent_snapshots: true, durations: BTreeMap::new() };
+        let settings = Settings {
+            voters: 3,
+            has_frequent_snapshots: true,
+            allows_divergence: false,
+            durations: BTreeMap::new(),
+        };
         Self { app, settings, learners: 0, seeds: 1..=1, time_limit: Duration::from_secs(600) }
     }
 
@@ -83,6 +88,13 @@ impl<M: RawStateMachine> Test<M> {
         self
     }
 
+    /// Disables the test cluster's own comparisons, for a test of the library's.
+    #[doc(hidden)]
+    pub fn allow_divergence(mut self) -> Self {
+        self.settings.allows_divergence = true;
+        self
+    }
+
     /// Sets the seeds. Defaults to `1..=1`. If the environment variable `LITTLE_RAFT_TEST_SEED` is
     /// set, only that seed runs.
     ///
@@ -109,8 +121,8 @@ impl<M: RawStateMachine> Test<M> {
     /// # Panics
     ///
     /// Panics as soon as `test` or a [task](App::task) panics or the replicas
-    /// [diverge](App::compare), or at the time limit. The message contains the seed and the last
-    /// faults.
+    /// [diverge](App::compare), or at the time limit. It also panics if a replica is paused by a
+    /// divergence at the end. The message contains the seed and the last faults.
     ///
     /// Also panics unless tokio's clock is paused, as in `#[tokio::test(start_paused = true)]`.
     pub async fn run(self, mut test: impl AsyncFnMut(TestCluster<M>)) {
@@ -142,19 +154,25 @@ impl<M: RawStateMachine> Test<M> {
             machine: PhantomData,
         };
         let body = async {
-            self.bootstrap(&cluster).await;
-            test(cluster.clone()).await;
+            let limited = timeout(self.time_limit, async {
+                self.bootstrap(&cluster).await;
+                test(cluster.clone()).await;
+            });
+            assert!(
+                limited.await.is_ok(),
+                "the test has not finished after {:?} of virtual time; check whether it waits for \
+                 a host that is paused or down, or for a real socket, file or thread; if it needs \
+                 longer, raise `Test::time_limit`",
+                self.time_limit
+            );
+            if !self.settings.allows_divergence {
+                check_ending(&run.hosts).await;
+            }
         };
         // The driver comes last, so that it sees the effects of the other futures.
         tokio::select! {
             biased;
             () = body => run.hosts.shared.raise_failure(),
-            () = sleep(self.time_limit) => panic!(
-                "the test has not finished after {:?} of virtual time; check whether it waits for \
-                 a host that is paused or down, or for a real socket, file or thread; if it needs \
-                 longer, raise `Test::time_limit`",
-                self.time_limit
-            ),
             never = cluster.run_faults() => match never {},
             never = run.hosts.drive() => match never {},
         }

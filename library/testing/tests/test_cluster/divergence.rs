@@ -1,13 +1,15 @@
 //! A divergence is found at the entry that causes it, although later entries hide it.
 
 use std::cell::Cell;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use littleraft::{Context, StateMachine};
 use littleraft_testing::{App, Test};
 use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
 
-use crate::{assert_fails, counters};
+use crate::{SECOND, assert_fails, counters};
 
 /// The command that one of the hosts applies differently.
 const UNLUCKY: u64 = 13;
@@ -18,6 +20,8 @@ enum Symptom {
     State,
     Digest,
     Response,
+    /// Only a projection can tell the faulty replica from the others.
+    None,
 }
 
 /// Keeps the last command.
@@ -34,7 +38,8 @@ impl StateMachine for Register {
     type Response = Option<u64>;
 
     fn apply(&mut self, value: u64, _: &Context) -> Option<u64> {
-        self.value = value + u64::from(self.is_faulty && value == UNLUCKY);
+        let is_wrong = self.is_faulty && value == UNLUCKY && self.symptom != Symptom::None;
+        self.value = value + u64::from(is_wrong);
         (self.symptom == Symptom::Response).then_some(self.value)
     }
 
@@ -50,7 +55,7 @@ impl StateMachine for Register {
 fn app(symptom: Symptom) -> App<Register> {
     App::with(move |builder, _| {
         let is_faulty = builder.id().0 == 2;
-        builder.start(move || Register { value: 0, symptom, is_faulty })
+        builder.start(move || Register { symptom, is_faulty, ..Register::default() })
     })
 }
 
@@ -73,6 +78,94 @@ async fn assert_diverges(app: App<Register>, subject: &str) {
 #[tokio::test(start_paused = true)]
 async fn overwritten_state_is_compared() {
     assert_diverges(app(Symptom::State).compare(|register| register.value), "states").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn state_is_compared_without_a_projection_or_a_digest() {
+    assert_diverges(app(Symptom::State), "hashes").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_states_are_compared_although_they_are_large() {
+    for count in 200..203 {
+        let large = |register: &Register| {
+            ("x".repeat(1 << 19), register.is_faulty && register.value == UNLUCKY)
+        };
+        let test = Test::new(app(Symptom::None).compare(large)).run(async |cluster| {
+            (0..count).for_each(|_| drop(cluster.replica(1).propose(0)));
+            cluster.replica(1).propose(UNLUCKY).await.unwrap();
+        });
+        assert_fails(test, "where their states differ").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn paused_replica_fails_the_run() {
+    let app = App::with(|builder, disk| {
+        let replica = builder.start(Register::default)?;
+        disk.replace_file("/replica/refuted".as_ref(), &[]).unwrap();
+        Ok(replica)
+    });
+    let test = Test::new(app).replicas(1).run(async |cluster| cluster.restart(1).unwrap());
+    assert_fails(test, "replica 1 has diverged").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn order_within_a_response_text_is_compared() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Nodes;
+
+    impl StateMachine for Nodes {
+        type Command = ();
+        type Response = String;
+
+        fn apply(&mut self, (): (), _: &Context) -> String {
+            format!("not one of {:?}", HashSet::<u8>::from_iter(0..30))
+        }
+    }
+
+    let test = Test::new(App::new(Nodes::default)).run(async |cluster| {
+        cluster.replica(1).propose(()).await.unwrap();
+    });
+    assert_fails(test, "responses differ").await;
+}
+
+/// All replicas replay the last command on a reordered free list, so they agree with each other.
+#[tokio::test(start_paused = true)]
+async fn other_behavior_after_a_restore_is_found() {
+    /// Like a slab, it reuses the last freed slot, but the lowest one after a restore.
+    #[derive(Default, Serialize, Deserialize)]
+    struct Arena {
+        used: BTreeSet<usize>,
+        #[serde(skip)]
+        freed: Vec<usize>,
+    }
+
+    impl StateMachine for Arena {
+        type Command = Option<usize>;
+        type Response = ();
+
+        fn apply(&mut self, removed: Option<usize>, _: &Context) {
+            if let Some(slot) = removed {
+                self.used.remove(&slot);
+                self.freed.push(slot);
+            } else {
+                let lowest = (0..).find(|slot| !self.used.contains(slot));
+                self.used.extend(self.freed.pop().or(lowest));
+            }
+        }
+    }
+
+    let test = Test::new(App::new(Arena::default)).production_retention().run(async |cluster| {
+        for command in [None; 5].into_iter().chain([Some(0), Some(3), Some(1)]) {
+            cluster.replica(1).propose(command).await.unwrap();
+        }
+        sleep(30 * SECOND).await;
+        cluster.replica(1).propose(None).await.unwrap();
+        cluster.ids().into_iter().for_each(|id| cluster.crash(id));
+        cluster.assert_agreement(|arena| arena.used.len()).await;
+    });
+    assert_fails(test, "hashes differ").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +212,8 @@ async fn replica_is_compared_with_itself_after_a_restart() {
     let starts = Cell::new(0);
     let app = App::with(move |builder, _| {
         let is_faulty = starts.replace(starts.get() + 1) > 0;
-        builder.start(move || Register { value: 0, symptom: Symptom::Response, is_faulty })
+        let symptom = Symptom::Response;
+        builder.start(move || Register { symptom, is_faulty, ..Register::default() })
     });
     let test = Test::new(app).replicas(1).run(async |cluster| {
         cluster.replica(1).propose(UNLUCKY).await.unwrap();
