@@ -34,7 +34,7 @@ fn replica(replica: &ReplicaView) -> Value {
         "entries": replica.entries.iter().map(entry).collect::<Value>(),
         "log": {
             "written": replica.snapshot_index + replica.entries.len() as u64,
-            "flushed": replica.durable,
+            "synced": replica.durable,
             "committed": replica.committed,
             "applied": replica.applied,
         },

@@ -5,7 +5,7 @@ export function adviceFor({ replicas, messages, cut }) {
   const voters = replicas.filter(({ role }) => role === 'voter');
   const running = voters.filter(({ state }) => state);
   const [leader, formerLeader] = running.filter(({ state }) => state === 'leader').sort((a, b) => b.term - a.term);
-  const stalled = running.find(({ isDiskHung, log }) => isDiskHung && log.flushed < log.written);
+  const stalled = running.find(({ isDiskHung, log }) => isDiskHung && log.synced < log.written);
   if (running.length <= voters.length / 2) return 'Without a majority, the cluster can neither elect a leader nor commit. Restart a replica.';
   if (messages.length) return 'Messages are in flight. Deliver them, or see what happens if you drop or duplicate one.';
   if (stalled) return `Replica ${stalled.id} cannot acknowledge its new entries until you resume its disk.`;

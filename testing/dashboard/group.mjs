@@ -14,18 +14,18 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
   const running = all.filter(at => condition(at) === 'runs');
   const leaderIndex = leader === undefined ? (running.length > size / 2 ? running.find(at => at > 0) : -1) : leader;
   const wave = length => Math.sin(time / length);
-  const figures = {
-    writes: 1280 + 200 * wave(9000), flushes: 96 + 9 * wave(7000),
+  const metrics = {
+    writes: 1280 + 200 * wave(9000), syncs: 96 + 9 * wave(7000),
     median: 0.68 + 0.1 * wave(5000), p99: 2.1 + wave(3000),
   };
   const replicas = all.map(at => {
     const written = entries - (behind[at] ?? 0) - (condition(at) === 'runs' ? 0 : 900);
-    const log = { written, flushed: written - (at === leaderIndex ? 4 : 2), committed: written - 9, applied: written - 12 };
-    const followers = running.filter(other => other !== at).map(other => ({ id: idOf(other), flushed: entries - (behind[other] ?? 0) - 2, behind: (behind[other] ?? 0) + 2, round_trip: 0.41 + other }));
+    const log = { written, synced: written - (at === leaderIndex ? 4 : 2), committed: written - 9, applied: written - 12 };
+    const followers = running.filter(other => other !== at).map(other => ({ id: idOf(other), synced: entries - (behind[other] ?? 0) - 2, lag: (behind[other] ?? 0) + 2, round_trip: 0.41 + other }));
     return {
       id: idOf(at), name: name(at), state: at === leaderIndex ? 'leader' : leaderIndex === -1 && at === running[0] ? 'candidate' : 'follower', role: 'voter',
       condition: condition(at), term, leader: leaderIndex >= 0 ? idOf(leaderIndex) : undefined, log,
-      ...(at === leaderIndex ? { followers, figures } : { timer: { elapsed: (time / 3) % 180, timeout: 300 + 40 * at } }),
+      ...(at === leaderIndex ? { followers, metrics } : { timer: { elapsed: (time / 3) % 180, timeout: 300 + 40 * at } }),
     };
   });
   return { time, replicas, health: healthOf(replicas), ...(events ? { events } : {}) };

@@ -120,7 +120,7 @@ pub struct Replica {
     pub followers: Vec<Follower>,
     /// The metrics for the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub figures: Option<ReplicaMetrics>,
+    pub metrics: Option<ReplicaMetrics>,
 }
 
 /// The server states (Raft, Figure 4), plus the pre-vote phase.
@@ -204,13 +204,13 @@ pub enum Fault {
     CannotRead,
 }
 
-/// The positions in a replica's log, with `applied <= committed` and `flushed <= written`.
+/// The positions in a replica's log, with `applied <= committed` and `synced <= written`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Log {
     /// The index of the last entry.
     pub written: u64,
     /// The index of the last durable entry.
-    pub flushed: u64,
+    pub synced: u64,
     /// The index of the last entry known to be committed.
     pub committed: u64,
     /// The index of the last entry applied to the state machine.
@@ -232,16 +232,16 @@ pub struct Follower {
     /// The follower's ID.
     pub id: String,
     /// The index of the follower's last durable entry, or zero until it has responded.
-    pub flushed: u64,
+    pub synced: u64,
     /// The number of the leader's entries that are not durable on the follower, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub behind: Option<u64>,
+    pub lag: Option<u64>,
     /// The round-trip time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip: Option<f64>,
     /// Whether the follower is receiving a snapshot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub gets_snapshot: bool,
+    pub needs_snapshot: bool,
 }
 
 /// A replica's metrics for the last second.
@@ -250,7 +250,7 @@ pub struct ReplicaMetrics {
     /// The number of entries committed.
     pub writes: f64,
     /// The number of log syncs.
-    pub flushes: f64,
+    pub syncs: f64,
     /// The median sync latency.
     pub median: f64,
     /// The p99 sync latency.

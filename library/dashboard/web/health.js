@@ -18,7 +18,7 @@ export function problemsOf(frame) {
   return members.flatMap(replica => {
     const follower = leader?.followers?.find(({ id }) => id === replica.id);
     const kinds = [replica.condition !== 'runs' && replica.condition, ...faultsOf(replica, leader), lagOf(follower)];
-    return kinds.filter(Boolean).map(kind => ({ replica, kind, behind: follower?.behind }));
+    return kinds.filter(Boolean).map(kind => ({ replica, kind, behind: follower?.lag }));
   });
 }
 
@@ -28,4 +28,4 @@ function faultsOf({ condition, faults = [] }, leader) {
   return leader && condition === 'runs' ? faults : faults.filter(fault => fault !== 'no-leader');
 }
 
-const lagOf = follower => (follower?.gets_snapshot ? 'snapshot' : follower?.behind >= LAG_THRESHOLD && 'behind');
+const lagOf = follower => (follower?.needs_snapshot ? 'snapshot' : follower?.lag >= LAG_THRESHOLD && 'behind');

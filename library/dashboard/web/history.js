@@ -50,9 +50,9 @@ export class History {
     const last = this.samples.at(-1);
     if (last && time - last.time < SAMPLE_INTERVAL) return;
     // Any replica's disk can delay a commit, so report the highest sync latency.
-    const slowest = name => Math.max(...replicas.map(({ figures }) => figures?.[name] ?? 0)) || null;
-    const figures = leader?.figures && { ...leader.figures, median: slowest('median'), p99: slowest('p99') };
-    this.samples.push({ time, figures: figures ?? null });
+    const slowest = name => Math.max(...replicas.map(({ metrics }) => metrics?.[name] ?? 0)) || null;
+    const metrics = leader?.metrics && { ...leader.metrics, median: slowest('median'), p99: slowest('p99') };
+    this.samples.push({ time, metrics: metrics ?? null });
   }
 
   #prune(now) {

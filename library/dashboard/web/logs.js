@@ -5,7 +5,7 @@ import { number } from './format.js';
 import { useWords } from './words.js';
 
 /** The stages of an entry. Each is drawn over the one before it. */
-export const stages = ['written', 'flushed', 'committed', 'applied'];
+export const stages = ['written', 'synced', 'committed', 'applied'];
 
 const SIZE_MIN = 40;
 
@@ -16,7 +16,7 @@ export function visibleRange(frame) {
   // Widen the index range to include running replicas that are lagging. The log of a replica that
   // is down may end before the start of the range.
   const running = frame.replicas.filter(({ condition, role, is_inferred }) => condition === 'runs' && role !== 'none' && !is_inferred);
-  const positions = running.map(({ log }) => Math.min(log.applied, log.flushed));
+  const positions = running.map(({ log }) => Math.min(log.applied, log.synced));
   const lag = to - Math.min(to, ...positions);
   let size = SIZE_MIN;
   // Grow in round steps (40, 100, 250, 500, ...), so that the scale rarely changes.

@@ -13,16 +13,16 @@ const time = (value, words) => short(value, words.units);
 const plain = value => (value < 10 ? value.toFixed(2) : number(value));
 
 const plots = [
-  { title: 'writes', lines: { writes: figures => figures.writes }, show: value => number(value) },
-  { title: 'times', lines: { median: figures => figures.median, p99: figures => figures.p99 }, show: time },
-  { title: 'flushes', lines: { flushes: figures => (figures.writes ? figures.flushes / figures.writes : null) }, show: plain },
+  { title: 'writes', lines: { writes: metrics => metrics.writes }, show: value => number(value) },
+  { title: 'times', lines: { median: metrics => metrics.median, p99: metrics => metrics.p99 }, show: time },
+  { title: 'syncs', lines: { syncs: metrics => (metrics.writes ? metrics.syncs / metrics.writes : null) }, show: plain },
 ];
 
 export function Plots({ history, frame }) {
   const words = useWords();
   const end = history.last.time;
   const samples = history.samples.filter(sample => sample.time > end - WINDOW);
-  if (!samples.some(({ figures }) => figures)) return null;
+  if (!samples.some(({ metrics }) => metrics)) return null;
   return html`
     <section class="plots" aria-labelledby="plots">
       <h2 id="plots">${words.plots}</h2>
@@ -49,14 +49,14 @@ function Plot({ plot, samples, now }) {
     if (chart.current) chart.current.setData(dataOf(plot, samples));
   }, [newest, samples.length]);
 
-  const idle = names.every(name => samples.every(({ figures }) => !(figures && plot.lines[name](figures))));
+  const idle = names.every(name => samples.every(({ metrics }) => !(metrics && plot.lines[name](metrics))));
   const shown = samples[hovered] ?? samples.findLast(sample => sample.time <= now) ?? samples.at(-1);
   return html`
     <figure>
       <figcaption>
         <h3>${words.plotTitles[plot.title]}</h3>
         ${names.map((name, at) => {
-          const value = shown.figures && plot.lines[name](shown.figures);
+          const value = shown.metrics && plot.lines[name](shown.metrics);
           return html`
             <span key=${name}>
               <svg class="line-${at}" viewBox="0 0 22 4" aria-hidden="true"><path d="M0 2H22" stroke-dasharray=${dashes[at].join(' ')} /></svg>
@@ -71,7 +71,7 @@ function Plot({ plot, samples, now }) {
 
 /** Converts samples to uPlot series, with times in seconds. */
 function dataOf({ lines }, samples) {
-  const values = Object.values(lines).map(line => samples.map(({ figures }) => (figures ? line(figures) : null)));
+  const values = Object.values(lines).map(line => samples.map(({ metrics }) => (metrics ? line(metrics) : null)));
   return [samples.map(sample => sample.time / 1000), ...values];
 }
 

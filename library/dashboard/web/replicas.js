@@ -49,9 +49,9 @@ function Row({ replica, leader, range, act }) {
 }
 
 function lag(words, follower) {
-  if (follower.gets_snapshot) return words.snapshot;
-  if (follower.behind === undefined) return null;
-  return follower.behind ? words.behind(number(follower.behind)) : words.upToDate;
+  if (follower.needs_snapshot) return words.snapshot;
+  if (follower.lag === undefined) return null;
+  return follower.lag ? words.behind(number(follower.lag)) : words.upToDate;
 }
 
 /**

@@ -98,10 +98,10 @@ function Link({ leader, to, layout }) {
   const follower = leader.followers?.find(({ id }) => id === to.id);
   const from = layout.places.get(leader.id);
   const end = layout.places.get(to.id);
-  const kind = follower ? (follower.gets_snapshot ? 'snapshot' : '') : 'broken';
+  const kind = follower ? (follower.needs_snapshot ? 'snapshot' : '') : 'broken';
   const facts = follower && [
     follower.round_trip != null && short(follower.round_trip, words.units),
-    follower.gets_snapshot ? words.snapshot : follower.behind > 0 && words.behindShort(number(follower.behind)),
+    follower.needs_snapshot ? words.snapshot : follower.lag > 0 && words.behindShort(number(follower.lag)),
   ].filter(Boolean);
   const boxWidth = Math.max(0, ...(facts || []).map(widthOf)) + 8;
   // Place labels slightly closer to the follower, so that labels on adjacent links do not overlap.

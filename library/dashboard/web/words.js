@@ -83,7 +83,7 @@ const en = {
   logs: 'Logs',
   columns: { replica: 'Replica', state: 'State', term: 'Term', log: 'Log', behind: 'Replication lag', roundTrip: 'Round-trip time', actions: 'Actions' },
   entries: (from, to) => `entries ${from} to ${to}`,
-  logText: (l, n) => `written ${n(l.written)}, synced ${n(l.flushed)}, committed ${n(l.committed)}, applied ${n(l.applied)}`,
+  logText: (l, n) => `written ${n(l.written)}, synced ${n(l.synced)}, committed ${n(l.committed)}, applied ${n(l.applied)}`,
   behind: n => `${n} behind the leader`,
   farBehind: n => `${n} entries before this range`,
   emptyLog: 'empty',
@@ -92,10 +92,10 @@ const en = {
   roundTrip: time => `round trip ${time}`,
   electionTimeout: time => `timeout ${time}`,
   stagesTitle: "A write is safe once it is committed",
-  stages: { written: 'Written', flushed: 'Synced', committed: 'Committed', applied: 'Applied' },
+  stages: { written: 'Written', synced: 'Synced', committed: 'Committed', applied: 'Applied' },
   stagesWhy: {
     written: () => "The entry is in this replica's log, but possibly only in memory.",
-    flushed: () => "The entry is on this replica's disk and survives a crash.",
+    synced: () => "The entry is on this replica's disk and survives a crash.",
     committed: (all, needed) => `Every future leader will have the entry. A leader commits an entry from its own term, and with it all earlier entries, once a majority (${needed} of ${all}) has it on disk.`,
     applied: () => 'The state machine has applied the entry, so reads can see it.',
   },
@@ -135,8 +135,8 @@ const en = {
   watching: key => `Changes to ${key} will appear here.`,
 
   plots: 'Last five minutes',
-  plotTitles: { writes: 'Throughput (writes/s)', times: 'Sync latency', flushes: 'Syncs per write' },
-  lines: { writes: 'writes', median: 'median', p99: 'p99', flushes: 'syncs' },
+  plotTitles: { writes: 'Throughput (writes/s)', times: 'Sync latency', syncs: 'Syncs per write' },
+  lines: { writes: 'writes', median: 'median', p99: 'p99', syncs: 'syncs' },
   units: { ms: 'ms', s: 's', min: 'min', h: 'h', d: 'd' },
 };
 
@@ -207,7 +207,7 @@ const zh = {
   logs: '日志',
   columns: { replica: '副本', state: '状态', term: '任期', log: '日志', behind: '落后于领导者', roundTrip: '往返时间', actions: '操作' },
   entries: (from, to) => `第 ${from} 到 ${to} 条`,
-  logText: (l, n) => `已写入 ${n(l.written)}，已刷盘 ${n(l.flushed)}，已提交 ${n(l.committed)}，已应用 ${n(l.applied)}`,
+  logText: (l, n) => `已写入 ${n(l.written)}，已刷盘 ${n(l.synced)}，已提交 ${n(l.committed)}，已应用 ${n(l.applied)}`,
   behind: n => `比领导者落后 ${n} 条`,
   farBehind: n => `在这一段之前 ${n} 条`,
   emptyLog: '空',
@@ -216,10 +216,10 @@ const zh = {
   roundTrip: time => `往返 ${time}`,
   electionTimeout: time => `超时 ${time}`,
   stagesTitle: '写入提交以后才安全',
-  stages: { written: '已写入', flushed: '已刷盘', committed: '已提交', applied: '已应用' },
+  stages: { written: '已写入', synced: '已刷盘', committed: '已提交', applied: '已应用' },
   stagesWhy: {
     written: () => '这条日志已在这个副本中，但可能只在内存里。',
-    flushed: () => '这条日志已在这个副本的磁盘上，崩溃后仍然存在。',
+    synced: () => '这条日志已在这个副本的磁盘上，崩溃后仍然存在。',
     committed: (all, needed) => `以后的每个领导者都会有这条日志。领导者自己任期的日志存到多数副本（${all} 个中的 ${needed} 个）的磁盘之后，它才提交这条日志以及之前的所有日志。`,
     applied: () => '状态机已经执行了它，读者可以看到结果。',
   },
@@ -259,8 +259,8 @@ const zh = {
   watching: key => `${key} 的变化会显示在这里。`,
 
   plots: '最近几分钟',
-  plotTitles: { writes: '每秒写入次数', times: '刷盘延迟', flushes: '每次写入的刷盘次数' },
-  lines: { writes: '写入', median: '中位数', p99: 'p99', flushes: '刷盘' },
+  plotTitles: { writes: '每秒写入次数', times: '刷盘延迟', syncs: '每次写入的刷盘次数' },
+  lines: { writes: '写入', median: '中位数', p99: 'p99', syncs: '刷盘' },
   units: { ms: '毫秒', s: '秒', min: '分钟', h: '小时', d: '天' },
 };
 

@@ -85,7 +85,7 @@ fn replica(status: &Status, has_read_failed: bool) -> Replica {
         leader: status.leader.map(|leader| leader.to_string()),
         log: Log {
             written: status.last_index,
-            flushed: status.durable,
+            synced: status.durable,
             committed: status.committed,
             applied: status.applied,
         },
@@ -138,10 +138,10 @@ fn role(member: &Member) -> MemberRole {
 fn follower(follower: &Follower, leader: &Status) -> frame::Follower {
     frame::Follower {
         id: follower.id.to_string(),
-        flushed: follower.durable,
+        synced: follower.durable,
         // A new leader starts from zero, whatever the follower has.
-        behind: (follower.durable > 0).then(|| leader.last_index.saturating_sub(follower.durable)),
+        lag: (follower.durable > 0).then(|| leader.last_index.saturating_sub(follower.durable)),
         round_trip: follower.round_trip.map(millis),
-        gets_snapshot: follower.needs_snapshot,
+        needs_snapshot: follower.needs_snapshot,
     }
 }

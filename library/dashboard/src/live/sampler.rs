@@ -53,7 +53,7 @@ impl Sampler {
         }
         self.record_contacts(status);
         let mut report = Report::new(self.run, status, self.probe.has_failed());
-        report.replica.figures = self.throughput.update(Instant::now(), status.committed, syncs);
+        report.replica.metrics = self.throughput.update(Instant::now(), status.committed, syncs);
         report.contacts = self.contacts.iter().map(|(id, time)| (id.to_string(), *time)).collect();
         report
     }

@@ -36,7 +36,7 @@ impl Throughput {
             let per_second = |count: f64| count / elapsed.as_secs_f64();
             self.previous = Some(ReplicaMetrics {
                 writes: per_second(committed.saturating_sub(self.counted) as f64),
-                flushes: per_second(self.syncs.len() as f64),
+                syncs: per_second(self.syncs.len() as f64),
                 median: quantile(&mut self.syncs, 0.5),
                 p99: quantile(&mut self.syncs, 0.99),
             });

@@ -161,7 +161,7 @@ impl ClusterState {
     /// Describes a replica that responds to a leader.
     fn infer_follower(&self, id: &str) -> Option<Replica> {
         // A new leader also lists the members that have not had time to respond.
-        let responds = |follower: &Follower| follower.id == id && follower.flushed > 0;
+        let responds = |follower: &Follower| follower.id == id && follower.synced > 0;
         let is_its_leader = |other: &&Replica| other.followers.iter().any(responds);
         let leader = self.reporting().find(is_its_leader)?;
         Some(Replica {
@@ -177,7 +177,7 @@ impl ClusterState {
         let follows = |other: &&Replica| current_leader(other) == Some(id);
         let followers = self.reporting().filter(follows).map(|follower| Follower {
             id: follower.id.clone(),
-            flushed: follower.log.flushed,
+            synced: follower.log.synced,
             ..Follower::default()
         });
         Some(Replica {
@@ -286,10 +286,10 @@ mod tests {
     fn leader_without_peers_shows_which_followers_respond() {
         let mut leader = report("1", 1, 1);
         leader.replica.state = State::Leader;
-        for (id, flushed) in [("2", 0), ("3", 9)] {
+        for (id, synced) in [("2", 0), ("3", 9)] {
             leader.replica.followers.push(Follower {
                 id: id.into(),
-                flushed,
+                synced,
                 ..Follower::default()
             });
         }
