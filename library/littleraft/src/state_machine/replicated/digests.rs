@@ -89,31 +89,27 @@ impl fmt::Display for DigestMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { index, peer, .. } = self;
         let majority = if self.is_outvoted { " and the majority" } else { "" };
+        let subject = if self.difference == Difference::Responses { "response" } else { "state" };
         let hint = match self.difference {
-            Difference::Responses => {
-                return write!(
-                    f,
-                    "the responses up to index {index} differ from those of replica {peer}, \
-                     although the states are equal; check whether `apply` depends on the order of \
-                     a hash table, for example in the text of an error"
-                );
-            }
-            Difference::Build => {
-                "that is another build, so the states have diverged unless an upgrade is changing \
-                 their type or their digest"
-            }
-            Difference::Encoding => {
-                "this pauses no replica, because the hash changes when the state is encoded and \
-                 decoded, as that of a hash table within bytes does; implement `digest`"
-            }
+            Difference::Build => BUILD_HINT,
+            Difference::Responses => RESPONSES_HINT,
+            Difference::Encoding => ENCODING_HINT,
             Difference::State => "the states have diverged",
         };
         write!(
             f,
-            "the state digest at index {index} differs from that of replica {peer}{majority}; {hint}"
+            "the {subject} digest at index {index} differs from that of replica {peer}{majority}; \
+             {hint}"
         )
     }
 }
+
+const BUILD_HINT: &str = "that is another build, so the states have diverged unless an upgrade is \
+    changing their type or their digest";
+const RESPONSES_HINT: &str = "the states are equal, so check whether responses depend on the order \
+    of a hash table, for example in the text of an error";
+const ENCODING_HINT: &str = "this pauses no replica, because the hash changes when the state is \
+    encoded and decoded, as that of a hash table within bytes does; implement `digest`";
 
 /// The reason why this replica is paused. Release 0.4 has also stored a field with the number 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -157,8 +153,8 @@ const CAUSES_HINT: &str = "usually, `apply` depends on the system clock instead 
 const REPAIR_HINT: &str = "then repair one paused replica at a time: stop it, move its data \
     directory aside, and start it again";
 const WAIT_HINT: &str = "no majority has decided which state is correct, so keep all data, and \
-    start the voters that are down; if only paused replicas remain, choose the state of one: delete \
-    the file `refuted` in its data directory, and restart it";
+    start the voters that are down; if only paused replicas remain, choose the state of one: stop \
+    it, delete the file `refuted` in its data directory, and start it again";
 
 #[cfg(test)]
 mod tests {

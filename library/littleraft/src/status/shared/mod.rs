@@ -116,19 +116,25 @@ impl SharedStatus {
         self.lock().status.log_bytes = bytes;
     }
 
-    /// Publishes the results of the digest comparisons, and logs a new mismatch.
-    pub(crate) fn set_digests(&self, last_match: Option<u64>, mismatch: Option<DigestMismatch>) {
+    /// Publishes the result of a comparison, and logs a new mismatch. One between builds may be
+    /// harmless, so it hides no other, and ends once the difference from its peer `is_settled`.
+    pub(crate) fn record_comparison(
+        &self,
+        matched_at: Option<u64>,
+        found: Option<DigestMismatch>,
+        is_settled: impl Fn(ReplicaId) -> bool,
+    ) {
         let mut inner = self.lock();
-        inner.status.last_matching_digest = last_match;
+        inner.status.last_matching_digest = inner.status.last_matching_digest.max(matched_at);
         let shown = inner.status.digest_mismatch;
-        // A repair starts the comparisons anew, which must not clear a lasting mismatch.
-        let mismatch = mismatch.or(shown.filter(|shown| !shown.is_between_builds()));
-        if mismatch != shown && inner.is_running() {
+        let kept = shown.filter(|shown| !(shown.is_between_builds() && is_settled(shown.peer)));
+        let new = kept.into_iter().chain(found).max_by_key(|each| !each.is_between_builds());
+        if new != shown && inner.is_running() {
             drop(inner);
-            if let Some(new) = mismatch {
+            if let Some(new) = new {
                 self.observer.warn(new.to_string());
             }
-            self.set(|status| &mut status.digest_mismatch, mismatch);
+            self.set(|status| &mut status.digest_mismatch, new);
         }
     }
 

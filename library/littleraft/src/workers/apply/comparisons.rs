@@ -4,9 +4,7 @@
 //! A paused replica serves nothing, but keeps applying and reporting, because a later comparison
 //! may show that its state is the correct one.
 
-use std::mem;
-
-use littleraft_core::{Codec, Entry, LogId, Membership, ReplicaId};
+use littleraft_core::{Codec, Entry, LogId, ReplicaId};
 
 use super::Applier;
 use crate::config::Config;
@@ -14,9 +12,7 @@ use crate::error::{FatalCause, StartError, StopReason, StorageError};
 use crate::state_machine::raw::RawStateMachine;
 use crate::state_machine::replicated::ReplicatedState;
 use crate::state_machine::replicated::comparison::{Comparison, Verdict};
-use crate::state_machine::replicated::digests::{
-    DigestCommand, DigestMismatch, DigestReport, Divergence,
-};
+use crate::state_machine::replicated::digests::{DigestCommand, DigestReport, Divergence};
 use crate::status::ApplyError;
 use crate::storage::pause_marker::PauseMarker;
 use crate::workers::{ComparisonNeed, Report};
@@ -39,9 +35,6 @@ pub(crate) struct Comparisons {
     unsent: Option<DigestReport>,
     /// Whether this process has seen its hash change in an encoding and decoding.
     is_unstable: bool,
-    /// The last index at which a majority had this replica's digest.
-    last_match: Option<u64>,
-    last_mismatch: Option<DigestMismatch>,
     /// Set while the replica is paused.
     pub(crate) divergence: Option<Divergence>,
     file: PauseMarker,
@@ -62,8 +55,6 @@ impl Comparisons {
             current: None,
             unsent: None,
             is_unstable: false,
-            last_match: None,
-            last_mismatch: None,
             divergence,
             file,
         })
@@ -125,25 +116,6 @@ impl Comparisons {
         current.is_checked = ours.is_automatic && current.has_diverged_from(&ours);
         current.is_checked.then_some(ours)
     }
-
-    /// Returns this replica's report and its verdict, and records what they show.
-    fn judge(&mut self, members: &Membership) -> Option<(DigestReport, Verdict)> {
-        let current = self.current.as_ref().filter(|_| !self.need.is_hashing)?;
-        let ours = *current.reports.get(&self.own?.0)?;
-        let verdict = current.verdict(&ours, members);
-        self.need.is_disputed = verdict.is_disputed;
-        self.need.is_unconfirmed = !verdict.is_confirmed || current.has_diverged_from(&ours);
-        if verdict.is_confirmed {
-            self.last_match = Some(ours.index);
-        }
-        // A mismatch between builds may be harmless, so it neither lasts nor hides another one.
-        let agrees = |id| current.reports.get(&id).is_some_and(|peer| peer.digest == ours.digest);
-        let is_over = |id| agrees(id) || members.member(id).is_none();
-        self.last_mismatch.take_if(|last| last.is_between_builds() && is_over(last.peer));
-        let mismatches = self.last_mismatch.into_iter().chain(verdict.mismatch);
-        self.last_mismatch = mismatches.max_by_key(|mismatch| !mismatch.is_between_builds());
-        Some((ours, verdict))
-    }
 }
 
 impl<M: RawStateMachine> Applier<M> {
@@ -198,21 +170,21 @@ impl<M: RawStateMachine> Applier<M> {
         if let Some(ours) = self.comparisons.take_unchecked() {
             self.check_stability(ours);
         }
-        let comparisons = &mut self.comparisons;
-        let Some((ours, verdict)) = comparisons.judge(self.state.membership()) else {
-            return Ok(());
-        };
+        let Some((ours, verdict)) = self.judge() else { return Ok(()) };
+        let comparisons = &self.comparisons;
         let Verdict { is_disputed, is_decided, lost_to, may_resume, mismatch, .. } = verdict;
         let is_outvoted = !ours.is_automatic && mismatch.is_some_and(|found| found.is_outvoted);
         if comparisons.stop_on_divergence && (is_outvoted || is_decided && lost_to.is_some()) {
             return Err(FatalCause::Diverged { index: ours.index }.into());
         }
-        let agreed_at = comparisons.last_match.unwrap_or(0);
+        let agreed_at = || self.workers.status.get().last_matching_digest.unwrap_or(0);
         let divergence = match comparisons.divergence {
             Some(_) if may_resume => None,
             Some(_) if is_disputed => return Ok(()),
             Some(earlier) => Some(Divergence { is_decided, ..earlier }),
-            None => lost_to.map(|peer| Divergence { ours, agreed_at, peer, is_decided }),
+            None => {
+                lost_to.map(|peer| Divergence { ours, agreed_at: agreed_at(), peer, is_decided })
+            }
         };
         if divergence != comparisons.divergence {
             self.set_divergence(divergence);
@@ -220,28 +192,37 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(())
     }
 
+    /// Returns this replica's report and its verdict, and publishes what they show.
+    fn judge(&mut self) -> Option<(DigestReport, Verdict)> {
+        let Comparisons { own, current, need, .. } = &mut self.comparisons;
+        let current = current.as_ref().filter(|_| !need.is_hashing)?;
+        let (ours, members) = (*current.reports.get(&own.as_ref()?.0)?, self.state.membership());
+        let verdict = current.verdict(&ours, members);
+        need.is_disputed = verdict.is_disputed;
+        need.is_unconfirmed = !verdict.is_confirmed || current.has_diverged_from(&ours);
+        let agrees = |id| current.reports.get(&id).is_some_and(|peer| peer.digest == ours.digest);
+        let is_settled = |id| agrees(id) || members.member(id).is_none();
+        let matched_at = verdict.is_confirmed.then_some(ours.index);
+        self.workers.status.record_comparison(matched_at, verdict.mismatch, is_settled);
+        Some((ours, verdict))
+    }
+
     /// Pauses the replica or, with `None`, lets it serve again.
     fn set_divergence(&mut self, divergence: Option<Divergence>) {
         let file = &self.comparisons.file;
-        let stored = match (mem::replace(&mut self.comparisons.divergence, divergence), divergence)
-        {
-            (None, Some(new)) => file.write(new),
-            (_, Some(_)) => Ok(()),
-            (_, None) => {
-                tracing::info!(id = %self.workers.status.get().id, "the replica serves again");
-                file.remove()
-            }
-        };
-        if let Err(error) = stored {
+        if let Err(error) = divergence.map_or_else(|| file.remove(), |found| file.write(found)) {
             self.workers.warn(format!("cannot record whether the replica is paused: {error}"));
         }
+        if divergence.is_none() {
+            tracing::info!(id = %self.workers.status.get().id, "the replica serves again");
+        }
+        self.comparisons.divergence = divergence;
         self.workers.report(Report::Diverged(divergence));
         self.publish_divergence();
     }
 
     /// Shows why the replica is paused, and fails the requests that would wait for it.
     pub(super) fn publish_divergence(&mut self) {
-        self.publish_digests();
         let error = self.comparisons.divergence.map(ApplyError::diverged);
         self.workers.status.set_apply_error(error.clone());
         if let (Some(error), Some(cause)) = (error, self.divergence_error()) {
@@ -250,10 +231,5 @@ impl<M: RawStateMachine> Applier<M> {
             let reads = self.early_reads.drain(..).filter_map(|read| read.ticket);
             reads.for_each(|ticket| ticket.reject(cause.clone()));
         }
-    }
-
-    pub(super) fn publish_digests(&self) {
-        let Comparisons { last_match, last_mismatch, .. } = self.comparisons;
-        self.workers.status.set_digests(last_match, last_mismatch);
     }
 }

@@ -74,7 +74,6 @@ impl<M: RawStateMachine> Applier<M> {
                 applier.finish_hashing(report, duration);
                 applier.evaluate()?;
                 applier.report_progress(0, Duration::ZERO);
-                applier.publish_digests();
                 applier.poll_snapshot_policy();
                 Ok(())
             };

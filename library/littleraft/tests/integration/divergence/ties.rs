@@ -96,8 +96,8 @@ fn error_names_the_step_that_ends_the_wait_for_a_lost_winner() {
     for error in [&chosen, &other].map(pause_error) {
         assert!(error.contains(ACCEPT) && !error.contains(REPAIR), "{error}");
     }
-    fs::remove_file(hosts.data(ids[0]).join("refuted")).unwrap();
     stop([chosen]);
+    fs::remove_file(hosts.data(ids[0]).join("refuted")).unwrap();
     let chosen = start::<1>(&hosts, ids[0]);
     deposit(&chosen);
 
