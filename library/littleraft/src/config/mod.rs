@@ -132,7 +132,8 @@ pub struct Config {
     /// frequent if they are expensive. `None` disables them, and ends a pause.
     pub digest_interval: Option<Duration>,
     /// Whether a replica whose state has diverged stops, and then refuses to start. It only pauses
-    /// while a missing voter could still decide in its favor. Defaults to `false`.
+    /// while a missing voter could still decide in its favor and, without a `digest` of your own,
+    /// until it has lost a second comparison. Defaults to `false`.
     ///
     /// A majority then stops a replica even if it runs another build of the same `VERSION`, so those
     /// must compute the same `digest` for the same state, which a derived `Hash` does not.

@@ -56,6 +56,7 @@ impl PauseMarker {
                 ours: DigestReport::default(),
                 agreed_at: 0,
                 peer: ReplicaId(0),
+                is_proven: true,
                 is_decided: false,
             }),
         })

@@ -13,6 +13,11 @@ const WRITE_BYTES: usize = 64 << 10;
 pub(super) struct Chunks(VecDeque<Cursor<Vec<u8>>>);
 
 impl Chunks {
+    /// Returns the size of a buffer that has not been read.
+    pub(super) fn len(&self) -> usize {
+        self.0.iter().map(|chunk| chunk.get_ref().len()).sum()
+    }
+
     /// Writes a buffer that has not been read, without consuming it.
     pub(super) fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         self.0

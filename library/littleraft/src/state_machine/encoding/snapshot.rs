@@ -14,6 +14,9 @@ use crate::state_machine::raw::Snapshot;
 
 /// The nesting limit of a state.
 const STATE_DEPTH_MAX: Depth = Depth::new(256);
+/// The limits after which [`changes_hash`] makes no further attempt.
+const ROUND_TRIPS_MAX: usize = 16;
+const ROUND_TRIP_BYTES_MAX: usize = 4 << 20;
 
 /// The snapshot of a [`StateMachine`](crate::StateMachine).
 #[derive(Debug)]
@@ -79,11 +82,22 @@ pub(crate) fn decode<M: Serialize + DeserializeOwned>(input: impl Read) -> io::R
     deserialize(rmp_serde::Deserializer::new(BufReader::new(input)), STATE_DEPTH_MAX)
 }
 
-/// Returns whether the state has another hash once it has been encoded and decoded.
+/// Returns whether the state has another hash once it has been encoded and decoded. A hash table
+/// with two entries keeps its order every other time, so a small state is tried several times.
 pub(crate) fn changes_hash<M: Serialize + DeserializeOwned>(state: &M) -> bool {
-    let mut chunks = Chunks::default();
-    let copy = encode(state, &mut chunks).and_then(|()| decode::<M>(chunks));
-    copy.is_ok_and(|copy| ordered_hash(&copy) != ordered_hash(state))
+    let hash = ordered_hash(state);
+    let mut total_bytes = 0;
+    for _ in 0..ROUND_TRIPS_MAX {
+        let mut chunks = Chunks::default();
+        let encoded = encode(state, &mut chunks);
+        total_bytes += chunks.len();
+        match encoded.and_then(|()| decode::<M>(chunks)) {
+            Ok(copy) if ordered_hash(&copy) != hash => return true,
+            Ok(_) if total_bytes < ROUND_TRIP_BYTES_MAX => {}
+            _ => break,
+        }
+    }
+    false
 }
 
 /// Checks that a snapshot can be decoded, because the log is compacted once it is saved. If the

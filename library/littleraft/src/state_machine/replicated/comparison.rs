@@ -30,12 +30,14 @@ pub(crate) struct Verdict {
     pub(crate) is_confirmed: bool,
     /// Whether it is not known yet which replicas serve, because a report is missing.
     pub(crate) is_disputed: bool,
-    /// Whether there is a winner that no missing report could change.
+    /// Whether it has lost, and no missing report could change that.
     pub(crate) is_decided: bool,
     /// A winner from whose state its own has diverged.
     pub(crate) lost_to: Option<ReplicaId>,
     /// Whether it serves again if it is paused.
     pub(crate) may_resume: bool,
+    /// Whether a replica has seen its hash change in an encoding and decoding.
+    pub(crate) is_unstable: bool,
     pub(crate) mismatch: Option<DigestMismatch>,
 }
 
@@ -45,7 +47,10 @@ impl Comparison {
         let has_majority = |value: &u64| members.has_quorum(|id| digest(id) == Some(*value));
         let majority = self.reports.values().map(|report| report.digest).find(has_majority);
         let voters = || members.voting_ids().map(|voter| voter.replica);
-        let is_complete = voters().all(|id| members.is_witness(id) || digest(id).is_some());
+        // Another build may have this replica's state, but another hash.
+        let has_reported =
+            |id| self.reports.get(&id).is_some_and(|other| other.build == ours.build);
+        let is_complete = voters().all(|id| members.is_witness(id) || has_reported(id));
         let is_over = majority.is_some() || is_complete || self.is_closed;
         let serving =
             voters().filter_map(|id| self.reports.get(&id)).filter(|report| !report.is_paused);
@@ -65,16 +70,19 @@ impl Comparison {
         Verdict {
             is_confirmed: majority == Some(ours.digest),
             is_disputed: !is_over && !self.reports.values().all(is_served),
-            is_decided: winner.is_some() && (majority.is_some() || is_complete),
+            is_decided: lost_to.is_some() && (majority.is_some() || is_complete),
             lost_to: lost_to.map(|mismatch| mismatch.peer),
-            may_resume: self.is_unstable() || (is_over && is_shared && lost_to.is_none()),
+            may_resume: is_over && is_shared && lost_to.is_none(),
+            is_unstable: self.is_unstable(),
             mismatch: mismatches.rev().max_by_key(|found| (found.difference, found.is_outvoted)),
         }
     }
 
-    /// Returns whether any state differs from `ours` in a way that can pause a replica.
+    /// Returns whether the state of a replica that serves differs from `ours`, so that one of the
+    /// two may be paused.
     pub(crate) fn has_diverged_from(&self, ours: &DigestReport) -> bool {
-        self.reports.values().any(|theirs| self.difference(ours, theirs) == Some(Difference::State))
+        let mut serving = self.reports.values().filter(|theirs| !theirs.is_paused);
+        serving.any(|theirs| self.difference(ours, theirs) == Some(Difference::State))
     }
 
     /// Returns how two reports differ, unless they are equal or come from different functions.
@@ -193,6 +201,13 @@ mod tests {
     }
 
     #[test]
+    fn third_digest_of_another_build_decides_nothing() {
+        let reports = [leader(state(1)), state(2), upgraded(state(3))];
+        assert_eq!(losers(3, &reports, true), [2]);
+        assert!(!verdicts(3, &reports, true)[1].is_decided);
+    }
+
+    #[test]
     fn other_function_is_not_compared() {
         let version = DigestReport { version: Some(1), ..state(1) };
         for other in [version, DigestReport { is_automatic: true, ..state(1) }] {
@@ -204,7 +219,7 @@ mod tests {
     #[test]
     fn unstable_hash_pauses_nobody() {
         let unstable = DigestReport { is_unstable: true, ..state(2) };
-        assert!(losers(3, &[paused(state(1)), unstable, state(3)], true).is_empty());
+        assert!(losers(3, &[state(1), unstable, state(3)], true).is_empty());
     }
 
     #[test]

@@ -123,7 +123,11 @@ pub(crate) struct Divergence {
     /// A replica that has won.
     #[n(2)]
     pub(crate) peer: ReplicaId,
-    /// Whether the last comparison had a winner that no missing report could have changed.
+    /// Whether the replica has also lost after all others could check their hash, so that a state
+    /// that becomes unstable later does not end the pause.
+    #[cbor(n(4), default)]
+    pub(crate) is_proven: bool,
+    /// Whether it has lost the last comparison, and no missing report could have changed that.
     #[cbor(skip)]
     pub(crate) is_decided: bool,
 }
@@ -140,7 +144,7 @@ impl fmt::Display for Divergence {
         write!(
             f,
             "this replica is paused until its state agrees again, because that state has diverged \
-             from replica {peer} within entries {first} to {last}; {CAUSES_HINT}; {}",
+             from replica {peer} within entries {first} to {last}; {CAUSES_HINT}; {}; {ACCEPT_HINT}",
             if self.is_decided { REPAIR_HINT } else { WAIT_HINT }
         )
     }
@@ -150,11 +154,12 @@ const CAUSES_HINT: &str = "usually, `apply` depends on the system clock instead 
     on random numbers, on the order of a hash table or on a `serde(skip)` field, or the data was \
     edited or restored from a disk image; correct the program, or omit a harmless difference from \
     its `digest`";
-const REPAIR_HINT: &str = "then repair one paused replica at a time: stop it, move its data \
-    directory aside, and start it again";
+const REPAIR_HINT: &str = "if the other replicas accept writes, repair one paused replica at a \
+    time: stop it, move its data directory aside, and start it again";
 const WAIT_HINT: &str = "no majority has decided which state is correct, so keep all data, and \
-    start the voters that are down; if only paused replicas remain, choose the state of one: stop \
-    it, delete the file `refuted` in its data directory, and start it again";
+    start the voters that are down";
+const ACCEPT_HINT: &str = "if only paused replicas remain, choose the state of one: stop it, delete \
+    the file `refuted` in its data directory, and start it again";
 
 #[cfg(test)]
 mod tests {

@@ -148,7 +148,7 @@ impl<M: RawStateMachine> Applier<M> {
         let responses = self.state.restart_response_hash();
         let comparisons = &mut self.comparisons;
         comparisons.forget();
-        if comparisons.need.is_hashing || !processes.contains(&process) {
+        if !processes.contains(&process) {
             return;
         }
         comparisons.current = Some(Comparison { position, ..Comparison::default() });
@@ -171,22 +171,25 @@ impl<M: RawStateMachine> Applier<M> {
             self.check_stability(ours);
         }
         let Some((ours, verdict)) = self.judge() else { return Ok(()) };
-        let comparisons = &self.comparisons;
-        let Verdict { is_disputed, is_decided, lost_to, may_resume, mismatch, .. } = verdict;
+        let Verdict { is_decided, lost_to, mismatch, .. } = verdict;
+        // After a first loss, another replica may still find that the library's hash is unstable.
+        let is_proven = lost_to.is_some() && (ours.is_paused || !ours.is_automatic);
         let is_outvoted = !ours.is_automatic && mismatch.is_some_and(|found| found.is_outvoted);
-        if comparisons.stop_on_divergence && (is_outvoted || is_decided && lost_to.is_some()) {
+        if self.comparisons.stop_on_divergence && (is_outvoted || is_decided && is_proven) {
             return Err(FatalCause::Diverged { index: ours.index }.into());
         }
-        let agreed_at = || self.workers.status.get().last_matching_digest.unwrap_or(0);
-        let divergence = match comparisons.divergence {
-            Some(_) if may_resume => None,
-            Some(_) if is_disputed => return Ok(()),
-            Some(earlier) => Some(Divergence { is_decided, ..earlier }),
-            None => {
-                lost_to.map(|peer| Divergence { ours, agreed_at: agreed_at(), peer, is_decided })
+        let divergence = match self.comparisons.divergence {
+            Some(last) if verdict.may_resume || verdict.is_unstable && !last.is_proven => None,
+            Some(_) if verdict.is_disputed => return Ok(()),
+            Some(last) => {
+                Some(Divergence { is_decided, is_proven: is_proven || last.is_proven, ..last })
             }
+            None => lost_to.map(|peer| {
+                let agreed_at = self.workers.status.get().last_matching_digest.unwrap_or(0);
+                Divergence { ours, agreed_at, peer, is_proven, is_decided }
+            }),
         };
-        if divergence != comparisons.divergence {
+        if divergence != self.comparisons.divergence {
             self.set_divergence(divergence);
         }
         Ok(())

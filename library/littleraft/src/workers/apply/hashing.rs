@@ -4,9 +4,8 @@ use std::any::type_name;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use littleraft_core::Instant;
-
 use super::{Applier, ApplyWork, Checkpoints};
+use crate::error::StopReason;
 use crate::runtime::host::{Host, TaskKind};
 use crate::runtime::panics::contain_panic;
 use crate::state_machine::encoding::hash::hash;
@@ -47,8 +46,21 @@ impl<M: RawStateMachine> Applier<M> {
         let Some(hashing) = M::HASHING else { return };
         let compute = |machine: &M| contain_panic("encode", || compute(machine)).ok().flatten();
         let started_at = self.workers.host.monotonic();
-        if let Ok(Some(copy)) = contain_panic("snapshot", || (hashing.copy)(&self.state.machine)) {
-            return self.hash_in_background(move || compute(&copy), started_at);
+        // A replica that catches up meets many comparisons, whose copies must not pile up.
+        if !self.comparisons.need.is_hashing
+            && let Ok(Some(copy)) =
+                contain_panic("snapshot", || (hashing.copy)(&self.state.machine))
+        {
+            let (host, queue) = (self.workers.host.clone(), self.queue.sender());
+            let work = async move {
+                let (report, duration) = (compute(&copy), host.monotonic() - started_at);
+                let finish = move |applier: &mut Self| applier.finish_worker(report, duration);
+                queue.send(ApplyWork::Call(None, Box::new(finish)));
+            };
+            // Without a thread, this replica's report is missing like that of a stopped one.
+            self.comparisons.need.is_hashing =
+                self.workers.spawn(TaskKind::Maintenance, work).is_ok();
+            return;
         }
         self.state.is_encoding.store(true, Relaxed);
         let report = compute(&self.state.machine);
@@ -60,27 +72,17 @@ impl<M: RawStateMachine> Applier<M> {
         self.finish_hashing(report, self.workers.host.monotonic() - started_at);
     }
 
-    fn hash_in_background(
+    fn finish_worker(
         &mut self,
-        compute: impl FnOnce() -> Option<DigestReport> + Send + 'static,
-        started_at: Instant,
-    ) {
-        let (host, queue) = (self.workers.host.clone(), self.queue.sender());
-        let work = async move {
-            let report = compute();
-            let duration = host.monotonic() - started_at;
-            let finish = move |applier: &mut Self| {
-                applier.comparisons.need.is_hashing = false;
-                applier.finish_hashing(report, duration);
-                applier.evaluate()?;
-                applier.report_progress(0, Duration::ZERO);
-                applier.poll_snapshot_policy();
-                Ok(())
-            };
-            queue.send(ApplyWork::Call(None, Box::new(finish)));
-        };
-        // Without a thread, this replica's report is missing like that of a stopped one.
-        self.comparisons.need.is_hashing = self.workers.spawn(TaskKind::Maintenance, work).is_ok();
+        report: Option<DigestReport>,
+        time: Duration,
+    ) -> Result<(), StopReason> {
+        self.comparisons.need.is_hashing = false;
+        self.finish_hashing(report, time);
+        self.evaluate()?;
+        self.report_progress(0, Duration::ZERO);
+        self.poll_snapshot_policy();
+        Ok(())
     }
 
     fn finish_hashing(&mut self, report: Option<DigestReport>, duration: Duration) {

@@ -93,7 +93,7 @@ fn start_catalog<const RELEASE: u8, const VERSION: u32>(
 fn edit<M: StateMachine<Command = Edit>>(replica: &Replica<M>, edit: Edit) {
     read(replica, |_| ());
     wait(replica.propose(edit)).unwrap();
-    time::sleep(60 * SECOND);
+    time::sleep(25 * SECOND);
 }
 
 fn start_and_edit(hosts: &Hosts, first: Edit) -> [Replica<Catalog>; 3] {
@@ -146,6 +146,26 @@ fn state_that_changes_in_a_snapshot_stays_available() {
     for replica in [first, second, third] {
         assert_only_reports(&replica, "encoded and decoded");
     }
+}
+
+#[test]
+fn state_that_changes_in_a_snapshot_stops_nobody() {
+    let hosts = Hosts::new();
+    let [_first, _second, third] = start_and_edit(&hosts, Edit::RefundNothing);
+    stop([third]);
+    let config = test_config(|config| config.stop_on_divergence = true);
+    let third = hosts.initial(3, 3).config(config).start(Catalog::<0, 0>::default);
+    let third = hosts.track(third.unwrap());
+    time::sleep(20 * SECOND);
+    assert_eq!((third.status().stopped, is_paused(&third)), (None, false));
+}
+
+#[test]
+fn later_unstable_value_does_not_end_a_real_pause() {
+    let hosts = Hosts::new();
+    let replicas = start_and_edit(&hosts, Edit::AssignOwners);
+    edit(replicas.iter().find(|one| !is_paused(one)).unwrap(), Edit::RefundNothing);
+    assert_eq!(replicas.iter().filter(|one| is_paused(one)).count(), 2);
 }
 
 #[test]

@@ -108,6 +108,50 @@ fn error_names_the_step_that_ends_the_wait_for_a_lost_winner() {
 }
 
 #[test]
+fn report_of_another_function_decides_nothing() {
+    let hosts = Hosts::new();
+    let [_wrong, second] = lose_tie(&hosts, start_with_wrong_leader(&hosts, false));
+    let _third = start::<WITH_DIGEST>(&hosts, 3);
+    time::sleep(20 * SECOND);
+    assert!(!pause_error(&second).contains(REPAIR));
+}
+
+/// The witness leads, and starts no comparison that could change the advice.
+#[test]
+fn last_copy_beside_a_witness_names_the_step_that_ends_its_pause() {
+    let hosts = Hosts::new();
+    let config = || test_config(|config| config.witnesses = vec![3.into()]);
+    let [first, second] = [1, 2].map(|id| {
+        let shop = Shop::<0> { fee: id - 1, ..Shop::default() };
+        start_with(&hosts, hosts.initial(id, 3).config(config()), shop)
+    });
+    let _witness = hosts.start_witness(hosts.initial(3, 3).config(config()));
+    total(&second);
+    make_leader(&first);
+    deposit(&first);
+    await_pause(&second);
+    stop([first]);
+    time::sleep(20 * SECOND);
+    assert!(pause_error(&second).contains(ACCEPT));
+}
+
+#[test]
+fn replica_that_catches_up_is_judged_by_the_last_comparison() {
+    let hosts = Hosts::new();
+    let [wrong, second, _third] = start_with_wrong_leader(&hosts, true);
+    deposit(&wrong);
+    await_pause(&wrong);
+    time::sleep(20 * SECOND);
+    hosts.hub().isolate(1);
+    deposit(&second);
+    time::sleep(30 * SECOND);
+    wait(second.propose(Command::Withdraw)).unwrap();
+    time::sleep(30 * SECOND);
+    hosts.hub().heal();
+    assert_eq!(total(&wrong), 0);
+}
+
+#[test]
 fn new_leader_does_not_decide_a_tie_for_its_predecessor() {
     let hosts = Hosts::new();
     let [wrong, second, third] = start_with_wrong_leader(&hosts, false);
