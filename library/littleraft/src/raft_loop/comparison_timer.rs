@@ -20,6 +20,7 @@ const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The minimum time between the comparisons that the groups of one process start.
 const GROUP_SPACING: Duration = Duration::from_millis(100);
 
+#[derive(Default)]
 pub(super) struct ComparisonTimer {
     interval: Option<Duration>,
     shared: Option<Arc<SharedLimits>>,
@@ -37,16 +38,7 @@ pub(super) struct ComparisonTimer {
 
 impl ComparisonTimer {
     pub(super) fn new(interval: Option<Duration>, shared: Option<Arc<SharedLimits>>) -> Self {
-        Self {
-            interval,
-            shared,
-            need: ComparisonNeed::default(),
-            requested: 0,
-            applied: 0,
-            deadline: None,
-            has_turn: false,
-            has_member_returned: false,
-        }
+        Self { interval, shared, ..Self::default() }
     }
 
     /// Discards the timer of the previous term.

@@ -31,8 +31,6 @@ pub(crate) struct Comparisons {
     attempts_left: u32,
     pub(super) need: ComparisonNeed,
     current: Option<Comparison>,
-    /// A digest that has not been reported yet.
-    unsent: Option<DigestReport>,
     /// Whether this process has seen its hash change in an encoding and decoding.
     is_unstable: bool,
     /// Set while the replica is paused.
@@ -53,7 +51,6 @@ impl Comparisons {
             attempts_left: 0,
             need: ComparisonNeed::default(),
             current: None,
-            unsent: None,
             is_unstable: false,
             divergence,
             file,
@@ -86,27 +83,16 @@ impl Comparisons {
         (self.need.is_disputed, self.need.is_unconfirmed) = (false, false);
     }
 
-    /// Returns the digest to report, and what a leader needs to schedule the next comparison.
-    pub(super) fn take_progress<M: RawStateMachine>(
+    /// Returns what a leader needs to schedule the next comparison.
+    pub(super) fn need<M: RawStateMachine>(
         &mut self,
         state: &ReplicatedState<M>,
-    ) -> (Option<DigestReport>, ComparisonNeed) {
+    ) -> ComparisonNeed {
         let need = &mut self.need;
         need.is_possible = need.is_possible || self.own.is_some() && state.digest().is_some();
         need.is_due =
             self.attempts_left == ATTEMPTS || self.attempts_left > 0 && need.is_unconfirmed;
-        (self.unsent.take(), *need)
-    }
-
-    /// Adds this replica's report, without waiting for it to pass through the log.
-    pub(super) fn add_own(&mut self, report: DigestReport) {
-        self.is_unstable |= report.is_unstable;
-        if let (Some((id, _)), Some(current)) = (self.own, &mut self.current)
-            && current.position.index == report.index
-        {
-            current.reports.insert(id, report);
-            self.unsent = Some(report);
-        }
+        *need
     }
 
     /// Returns this replica's report once per comparison, as soon as a replica could be paused.
@@ -163,6 +149,17 @@ impl<M: RawStateMachine> Applier<M> {
             ..DigestReport::default()
         };
         self.hash_state(report);
+    }
+
+    /// Sends this replica's report, and counts it without waiting for it to pass through the log.
+    pub(super) fn send_report(&mut self, report: DigestReport) {
+        let Comparisons { own, current, is_unstable, .. } = &mut self.comparisons;
+        *is_unstable |= report.is_unstable;
+        let current = current.as_mut().filter(|current| current.position.index == report.index);
+        if let (Some((id, _)), Some(current)) = (*own, current) {
+            current.reports.insert(id, report);
+            self.workers.report(Report::Digest(report));
+        }
     }
 
     /// Acts on the reports that the current comparison has received so far.

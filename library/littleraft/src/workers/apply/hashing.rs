@@ -90,7 +90,7 @@ impl<M: RawStateMachine> Applier<M> {
         need.rest = DURATION_FACTOR * duration;
         need.not_before = need.not_before.max(self.workers.host.after(need.rest));
         if let Some(report) = report {
-            self.comparisons.add_own(report);
+            self.send_report(report);
         }
     }
 }
