@@ -89,7 +89,7 @@ fn await_agreement<const RELEASE: u64>(replicas: &[Replica<Counter<RELEASE>>]) {
 }
 
 #[test]
-fn mismatch_is_reported_and_remembered_without_a_stop() {
+fn mismatch_is_reported_without_a_stop_until_the_upgrade_is_complete() {
     let cluster = Cluster::new(|_| {});
     let new = cluster.start::<NEW>(1);
     let old = [2, 3].map(|id| cluster.start::<OLD>(id));
@@ -101,7 +101,7 @@ fn mismatch_is_reported_and_remembered_without_a_stop() {
     stop(old);
     let all = [new, cluster.start::<NEW>(2), cluster.start::<NEW>(3)];
     await_agreement(&all);
-    assert!(all[0].status().digest_mismatch.is_some());
+    write_until(&all[0], || all[0].status().digest_mismatch.is_none().then_some(()));
 }
 
 #[test]
