@@ -1,7 +1,6 @@
 //! The API's handle to the replica. It proposes commands, makes reads linearizable, and converts
 //! failures to etcd's gRPC errors.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -422,14 +421,15 @@ pub async fn wait_for_status<M: RawStateMachine>(
 }
 
 /// Returns whether the API must not use the store, because the replica has stopped, is being
-/// repaired or is paused. Watches and serializable reads bypass the replica, which would reject them.
+/// repaired or is paused. Watches and serializable reads bypass the replica, which would reject
+/// them.
 pub fn is_store_closed(replica: &Replica<Store>, status: &ReplicaStatus) -> bool {
     status.stopped.is_some() || replica.is_repairing() || is_paused(status)
 }
 
 /// Returns whether the replica has lost a comparison that a missing member may still decide.
 pub fn is_paused(status: &ReplicaStatus) -> bool {
-    status.apply_error.as_ref().is_some_and(|error| error.kind == ErrorKind::InvalidData)
+    status.apply_error.as_ref().is_some_and(|error| error.is_divergence())
 }
 
 /// Returns whether the replica runs, and its store is either intact or being repaired.

@@ -28,7 +28,7 @@ pub fn router(reason: impl Fn() -> String + Clone + Send + Sync + 'static) -> Ro
 }
 
 /// Returns the [`router`] that reports the state of a repair or a pause.
-pub fn repairing(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
+pub fn store_closed(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
     router(move || match status() {
         status if is_paused(&status) => {
             "the member is paused, because its state has diverged".into()

@@ -97,8 +97,8 @@ pub(super) fn serve(
         }
         drop(opened);
         let for_status = replica.clone();
-        startup.serve_during_repair(unavailable::repairing(move || for_status.status()));
-        if !runtime.block_on(wait_for_repair(&replica, stopping.clone())) {
+        startup.serve_while_closed(unavailable::store_closed(move || for_status.status()));
+        if !runtime.block_on(wait_for_store(&replica, stopping.clone())) {
             break None;
         }
     };
@@ -231,7 +231,7 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
 
 /// Waits for a repair or a pause to end. Returns `false` if the replica has stopped, or a shutdown
 /// signal arrived.
-async fn wait_for_repair(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
+async fn wait_for_store(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
     let is_over = |status: &Status| status.stopped.is_some() || !is_store_closed(replica, status);
     tokio::select! {
         status = wait_for_status(replica, is_over) => status.stopped.is_none(),

@@ -34,8 +34,8 @@ const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A guard for the startup phase, which ends when the guard is dropped.
 pub(crate) struct StartupGuard {
-    /// The router for all requests, once a repair is in progress.
-    repairing: watch::Sender<Option<Router>>,
+    /// The router for all requests, once a repair or a pause has closed the store.
+    store_closed: watch::Sender<Option<Router>>,
     /// Why the member is not serving yet.
     reason: watch::Sender<String>,
     /// Canceled once clients no longer wait for the end of the phase.
@@ -58,7 +58,7 @@ impl StartupGuard {
             }
         });
         Self {
-            repairing: watch::Sender::new(None),
+            store_closed: watch::Sender::new(None),
             reason: watch::Sender::new("loading the store".into()),
             overdue: CancellationToken::new(),
             ended: CancellationToken::new(),
@@ -81,8 +81,8 @@ impl StartupGuard {
     }
 
     /// Serves all clients with `router` until the phase ends, and notifies systemd.
-    pub fn serve_during_repair(&self, router: Router) {
-        self.repairing.send_replace(Some(router));
+    pub fn serve_while_closed(&self, router: Router) {
+        self.store_closed.send_replace(Some(router));
         notify(NotifyState::Ready);
     }
 
@@ -94,7 +94,7 @@ impl StartupGuard {
         let reason = move || format!("the server is starting: {}", *reason.borrow());
         let phase = Phase {
             router: unavailable::router(reason),
-            repairing: self.repairing.subscribe(),
+            store_closed: self.store_closed.subscribe(),
             overdue: self.overdue.clone(),
             ended: self.ended.clone(),
         };
@@ -130,18 +130,18 @@ impl Drop for StartupGuard {
 #[derive(Clone)]
 struct Phase {
     router: Router,
-    repairing: watch::Receiver<Option<Router>>,
+    store_closed: watch::Receiver<Option<Router>>,
     overdue: CancellationToken,
     ended: CancellationToken,
 }
 
-/// Handles a client that connects during startup. During a repair, every client is served here.
-/// Otherwise, only HTTP/1 clients of the monitoring endpoints are. A gRPC or gateway client is
-/// returned once startup completes, or rejected if startup is overdue.
+/// Handles a client that connects during startup. While the store is closed, every client is served
+/// here. Otherwise, only HTTP/1 clients of the monitoring endpoints are. A gRPC or gateway client
+/// is returned once startup completes, or rejected if startup is overdue.
 async fn serve_early(client: Client, mut phase: Phase) -> Option<Client> {
     let ended = phase.ended;
-    let repairing = phase.repairing.wait_for(Option::is_some);
-    let repair_router = async { repairing.await.ok()?.clone() };
+    let store_closed = phase.store_closed.wait_for(Option::is_some);
+    let closed_router = async { store_closed.await.ok()?.clone() };
     let startup_router = async {
         let is_http1 = client.is_http1().await;
         if !is_http1 || client.is_post().await {
@@ -152,7 +152,7 @@ async fn serve_early(client: Client, mut phase: Phase) -> Option<Client> {
     let router = tokio::select! {
         biased;
         () = ended.cancelled() => None,
-        Some(router) = repair_router => Some(router),
+        Some(router) = closed_router => Some(router),
         router = startup_router => Some(router?),
         () = client.connection.auth_state.closed() => return None,
     };

@@ -1,7 +1,6 @@
 //! The report in which a replica describes itself to the dashboards.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use littleraft::membership::{Member, Role};
@@ -104,7 +103,7 @@ fn without_text(problem: Problem<'_>) -> (Condition, Option<Fault>) {
         Problem::Stopped(_) => return (Condition::Down, None),
         Problem::RepairWaiting(_) | Problem::Joining(_) => return (Condition::Joining, None),
         Problem::Starting => return (Condition::Starts, None),
-        Problem::Paused(error) if error.kind == ErrorKind::InvalidData => Fault::Diverged,
+        Problem::Paused(error) if error.is_divergence() => Fault::Diverged,
         Problem::Paused(_) => Fault::ApplyPaused,
         Problem::DiskFull => Fault::DiskFull,
         Problem::Repairing(_) => Fault::Repairing,

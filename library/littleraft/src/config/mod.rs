@@ -135,8 +135,8 @@ pub struct Config {
     /// while a missing voter could still decide in its favor and, without a `digest` of your own,
     /// until it has lost a second comparison. Defaults to `false`.
     ///
-    /// A majority then stops a replica even if it runs another build of the same `VERSION`, so those
-    /// must compute the same `digest` for the same state, which a derived `Hash` does not.
+    /// A majority then stops a replica even if it runs another build of the same `VERSION`, so
+    /// those must compute the same `digest` for the same state, which a derived `Hash` does not.
     pub stop_on_divergence: bool,
 
     /// The maximum duration of a read lease. Setting it enables lease reads, which the leader

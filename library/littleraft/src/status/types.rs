@@ -129,6 +129,12 @@ pub struct ApplyError {
 }
 
 impl ApplyError {
+    /// Returns whether the state has diverged.
+    #[doc(hidden)]
+    pub fn is_divergence(&self) -> bool {
+        self.kind == io::ErrorKind::InvalidData
+    }
+
     /// `index` is the one that is being applied, committed or restored.
     pub(crate) fn new(index: u64, error: &io::Error) -> Self {
         let message =

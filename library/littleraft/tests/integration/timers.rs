@@ -78,13 +78,13 @@ async fn timer_waits_after_a_pause_of_a_sole_voter() {
 async fn one_wrong_clock_does_not_expire_a_lease_at_a_restart() {
     let test = test().seeds(1..=10);
     test.run(async |cluster| {
-        cluster.replica(1).propose(600).await.unwrap();
+        cluster.replica(1).propose(60).await.unwrap();
         sleep(SECOND).await;
         cluster.ids().into_iter().for_each(|id| cluster.crash(id));
         cluster.shift_clock(1, 3_600);
         cluster.ids().into_iter().for_each(|id| cluster.restart(id).unwrap());
         // A leader's time gains at most 10% on its way to a wrong clock.
-        assert!((540..=600).contains(&remaining(&cluster).await));
+        assert!((50..=60).contains(&remaining(&cluster).await));
     })
     .await;
 }

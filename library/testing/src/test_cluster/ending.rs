@@ -1,7 +1,6 @@
 //! The checks at the end of each run. Unlike `assert_agreement`, they end no fault, and skip the
 //! replicas that do not respond.
 
-use std::io::ErrorKind;
 use std::panic::resume_unwind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,7 +41,7 @@ async fn compare_at(hosts: &Hosts, group: u64, index: u64) {
 pub(super) fn assert_not_diverged(status: &Status) {
     let id = status.id;
     if let Some(error) = &status.apply_error {
-        assert!(error.kind != ErrorKind::InvalidData, "replica {id} has diverged: {error}");
+        assert!(!error.is_divergence(), "replica {id} has diverged: {error}");
     }
     if let Some(mismatch) = status.digest_mismatch {
         assert!(

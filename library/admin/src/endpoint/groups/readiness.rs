@@ -5,8 +5,8 @@
 //! only until it has been met once.
 //!
 //! That rule is that *each group that works has caught up here*. A group that fails only on this
-//! host stops a rollout, but one that is paused or has no leader anywhere does not. At all times, at
-//! least half of the groups must also be available.
+//! host stops a rollout, but one that is paused or has no leader anywhere does not. At all times,
+//! at least half of the groups must also be available.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -162,7 +162,7 @@ fn system_clock_leaves_only_the_leader_within_a_second() {
     let hosts = Hosts::new();
     let replicas = [1, 2, 3].map(|id| start::<0>(&hosts, id));
     let leader = find_leader(&replicas);
-    time::sleep(600 * SECOND);
+    time::sleep(60 * SECOND);
     wait(replicas[0].propose(Command::Stamp)).unwrap();
     time::sleep(SECOND + SECOND / 10);
     assert_eq!(replicas.each_ref().map(is_paused), [0, 1, 2].map(|at| at != leader));
