@@ -42,12 +42,12 @@ impl StateMachine for Shop {
 pub fn run(bench: &mut Bench) -> Result<()> {
     let typed = Cluster::start(&bench.dir, |builder| builder.start(Shop::default))?;
     let raw = Cluster::start(&bench.dir, |builder| builder.start(Counter::default))?;
-    for (lines, target) in [(3, Some(0.7)), (30, None)] {
+    for (lines, target) in [(3, 0.7), (30, 0.5)] {
         let command = order(lines);
         let bytes = Encoding::MESSAGE_PACK.encode(&command)?;
         bench.compare(
             (&format!("struct of {} B, 256 clients", bytes.len()), "writes/s"),
-            target,
+            Some(target),
             |time| typed.rate(256, time, || command.clone()),
             |time| raw.rate(256, time, || Bytes::copy_from_slice(&bytes)),
         )?;
@@ -56,7 +56,7 @@ pub fn run(bench: &mut Bench) -> Result<()> {
         let data: Vec<_> = repeat_with(|| fastrand::u8(..)).take(size).collect();
         bench.compare(
             (&format!("Vec<u8> of {} KiB, 8 clients", size >> 10), "writes/s"),
-            Some(0.2),
+            Some(0.4),
             |time| typed.rate(8, time, || Command::Numbers(data.clone())),
             |time| typed.rate(8, time, || Command::Bytes(data.clone())),
         )?;

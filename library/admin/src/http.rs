@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes, to_bytes};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, TE};
 use axum::http::{Method, Request, StatusCode};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -61,7 +61,7 @@ impl Http {
         let (address, prefix) = endpoint.split_at(endpoint.find('/').unwrap_or(endpoint.len()));
         let is_confidential = self.token.is_some() || path == "/backup";
         let path = format!("{}{path}", prefix.trim_end_matches('/'));
-        let mut request = Request::get(path).header(HOST, address);
+        let mut request = Request::get(path).header(HOST, address).header(TE, "trailers");
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }

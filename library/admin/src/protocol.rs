@@ -19,6 +19,8 @@ pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(35);
 /// The time after which a backup that makes no progress is abandoned.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The HTTP trailer with the reason why a backup is incomplete.
+pub(crate) const ERROR_TRAILER: &str = "littleraft-error";
 
 /// The body of a request that changes the membership.
 #[derive(Debug, Serialize, Deserialize)]

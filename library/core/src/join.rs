@@ -63,6 +63,9 @@ pub enum JoinOutcome {
         /// The state machine version of its binary.
         #[n(2)]
         state_machine_version: Option<u32>,
+        /// The highest release of the library that it lets the new cluster require.
+        #[n(3)]
+        release: Option<(u32, u32)>,
     },
     /// The requester is not a member yet.
     #[n(2)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, select};
 use littleraft::disk::DiskLock;
 use littleraft::error::{StopReason, TransferError};
-use littleraft::internal::{Host, Latch, RequestError, TaskKind};
+use littleraft::internal::{Host, Latch, RELEASE, RequestError, TaskKind, VERSIONS_RELEASE};
 use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::{Pending, Replica};
@@ -76,6 +76,16 @@ impl<M: RawStateMachine> Node<M> {
         self.get(group).ok().filter(|replica| replica.status().stopped.is_none())
     }
 
+    /// Returns the release that the existing groups require, which a new one must not exceed, so
+    /// that the host can still be rolled back. They are upgraded together, so one stands for all.
+    pub(crate) fn release(&self) -> Option<(u32, u32)> {
+        let replicas = self.replicas.read();
+        let mut statuses = replicas.values().flatten().map(Replica::status);
+        let status = statuses
+            .find(|status| status.stopped.is_none() && status.stored_membership().cluster != 0)?;
+        Some(status.stored_membership().min_release.unwrap_or(VERSIONS_RELEASE))
+    }
+
     /// Returns the groups that have no leader here, including the stopped ones, in ascending order.
     pub(crate) fn without_leader(&self) -> Vec<u64> {
         self.leaders.without_leader(self.replicas.read().keys().copied())
@@ -112,6 +122,7 @@ impl<M: RawStateMachine> Node<M> {
             is_draining: self.is_draining.load(Ordering::Relaxed) || self.check_running().is_err(),
             admin_port: *self.admin_port.lock(),
             version: M::VERSION,
+            release: Some(RELEASE),
             unreachable: self.endpoint.unreachable(),
             ..self.leaders.report()
         }

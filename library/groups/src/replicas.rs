@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::{GroupSettings, SharedLimits};
+use littleraft::internal::{GroupSettings, SharedLimits, Tuning};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
@@ -300,7 +300,7 @@ impl<M: RawStateMachine> Replicas<M> {
         let settings = GroupSettings {
             host: self.node.host.clone(),
             limits: self.limits.clone(),
-            tuning: limits::tuning(),
+            tuning: Tuning { initial_release: self.node.release(), ..limits::tuning() },
             data_dir: self.directory.data_dir(group),
             disk: self.platform.disk.clone(),
             journal: self.node.journal.running(),

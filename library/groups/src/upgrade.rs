@@ -1,7 +1,8 @@
-//! Raises the state machine version of all groups of a host.
+//! Raises the state machine version and the release of all groups of a host.
 
 use futures_util::future::join_all;
 use littleraft::error::StopReason;
+use littleraft::internal::RELEASE;
 use littleraft::raw::{Kind, RawStateMachine};
 
 use crate::error::Error;
@@ -22,7 +23,9 @@ fn check_hosts<M: RawStateMachine>(node: &Node<M>) -> Result<(), Error> {
     // A witness has no version of its own, and only needs a release that announces one.
     let version = if M::Kind::IS_WITNESS { 1 } else { M::VERSION };
     let peers = node.endpoint.peers().into_values();
-    let others = peers.filter(|peer| !peer.is_up || peer.report.version < version);
+    let others = peers.filter(|peer| {
+        !peer.is_up || peer.report.version < version || peer.report.release < Some(RELEASE)
+    });
     let mut hosts: Vec<u64> = others.map(|peer| peer.id).collect();
     hosts.sort_unstable();
     hosts.dedup();

@@ -19,7 +19,9 @@ pub(super) async fn finish(client: &Client, output: Output) -> Result<(), Error>
     let text = if version > previous {
         format!("raised the state machine version from {previous} to {version}")
     } else {
-        format!("nothing was changed, because the cluster already has version {version}")
+        format!(
+            "the upgrade is finished, and the cluster has version {version} of the state machine"
+        )
     };
     output.print(json!({"state_machine_version": version}), text)
 }

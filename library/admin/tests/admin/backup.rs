@@ -12,7 +12,7 @@ use littleraft_admin::offline::{Backup, take_backup};
 
 use crate::fixture::http::{Client, Server, runtime};
 use crate::fixture::machines::{App, Counter, Store, UNWRITABLE};
-use crate::fixture::{Hosts, Node, assert_contains, pin_leader, wait};
+use crate::fixture::{Hosts, Node, TOKEN, assert_contains, pin_leader, wait};
 
 fn to_bytes(mut backup: impl Snapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -91,7 +91,13 @@ fn failed_backup_leaves_the_earlier_file_intact() {
     let earlier = fs::read(hosts.path("backups/file")).unwrap();
     node.add(UNWRITABLE);
     let failed = hosts.run_at(&node, "backup backups/file");
-    failed.assert_fails("the download is incomplete");
+    failed.assert_fails("injected failure");
+    // A client that reads no trailers must not see a complete response.
+    let head = format!("host: localhost\r\nconnection: close\r\nauthorization: Bearer {TOKEN}");
+    let request = format!("GET /backup HTTP/1.1\r\n{head}\r\n\r\n");
+    let response = Client::anonymous(&node.endpoint).send(&request).unwrap();
+    assert_eq!(response.code, 200);
+    assert!(!response.bytes().ends_with(b"0\r\n\r\n"));
     assert!(fs::read(hosts.path("backups/file")).unwrap() == earlier);
     assert_eq!(fs::read_dir(hosts.path("backups")).unwrap().count(), 1);
     node.add(1);

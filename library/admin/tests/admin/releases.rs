@@ -233,6 +233,22 @@ fn directory_of_a_host_with_groups_is_readable() {
     }
 }
 
+#[test]
+fn new_group_allows_a_rollback_until_the_upgrade_is_finished() {
+    let hosts = unpacked(&release_texts("groups", groups_fixture)[1]);
+    let (groups, members) = start_groups(&hosts);
+    wait(groups.open(7).unwrap().read(|_| ()));
+    let release_of_new = |group| {
+        let replica = groups.create(group, members.clone()).unwrap();
+        wait(replica.propose(1));
+        replica.status().stored_membership().min_release
+    };
+    assert_eq!(release_of_new(8), Some((0, 4)));
+    wait(groups.finish_upgrade());
+    assert_eq!(release_of_new(9), Some(littleraft::internal::RELEASE));
+    wait(groups.stop());
+}
+
 /// Returns a line for each metric and for each field of a response, with a single replica and with
 /// groups.
 fn describe_endpoints() -> BTreeSet<String> {

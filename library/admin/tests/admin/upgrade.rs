@@ -98,7 +98,7 @@ fn tool_finishes_the_upgrade_once_all_replicas_have_it() {
     });
     assert_eq!(finished.json(), json!({"state_machine_version": 1}));
     first.add(1);
-    assert_contains(&hosts.run_at(&first, "finish-upgrade").text(), "nothing was changed");
+    assert_contains(&hosts.run_at(&first, "finish-upgrade").text(), "the upgrade is finished");
 }
 
 #[test]

@@ -225,6 +225,7 @@ impl Generator {
             address_hashes: vec![self.number()],
             predecessor: self.maybe(Self::number),
             state_machine_version: self.maybe(|values| values.number() as u32),
+            release: self.maybe(|values| (values.number() as u32, values.number() as u32)),
             sent: Instant::from_nanos(self.number()),
             round_trip: Duration::from_nanos(self.number()),
             latency: self.maybe(Self::number),
@@ -246,6 +247,7 @@ impl Generator {
             0 => JoinOutcome::Accepted(self.base()),
             1 => JoinOutcome::NoCluster {
                 state_machine_version: self.maybe(|values| values.number() as u32),
+                release: self.maybe(|values| (values.number() as u32, values.number() as u32)),
                 settings_hash: self.maybe(Self::number),
                 initial_state: self.maybe(Self::number),
             },
@@ -597,6 +599,7 @@ fn join_reply_encoding_is_stable() {
         settings_hash: Some(7),
         initial_state: None,
         state_machine_version: None,
+        release: None,
     };
     assert_eq!(encode(no_cluster), format!("{head}82018107"));
     for (code, reason) in join_rejections().into_iter().enumerate() {

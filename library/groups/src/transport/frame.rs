@@ -62,6 +62,9 @@ pub(crate) struct Report {
     /// Its latency without short peaks.
     #[n(7)]
     pub(crate) sustained_latency: Duration,
+    /// The major and minor version of its library.
+    #[n(8)]
+    pub(crate) release: Option<(u32, u32)>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -172,6 +175,7 @@ mod tests {
             version: 9,
             unreachable: vec![10, 11],
             sustained_latency: Duration::from_millis(12),
+            release: None,
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };

@@ -230,6 +230,7 @@ mod tests {
             version: 0,
             unreachable: Vec::new(),
             sustained_latency: Duration::ZERO,
+            release: None,
         },
     };
 

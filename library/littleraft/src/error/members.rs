@@ -37,15 +37,15 @@ pub enum MembersError {
     Rejected(ChangeError),
     /// An upgrade cannot be [finished](crate::Replica::finish_upgrade), because of these members.
     #[error(
-        "cannot raise the state machine version to {version}, because {}; nothing was changed; \
-         upgrade or remove these members, and retry",
+        "cannot finish the upgrade, because {}; nothing was changed; upgrade or remove these \
+         members, and retry",
         describe_obstacles(.older, .unreachable)
     )]
     #[non_exhaustive]
     NotUpgraded {
         /// The highest version of any member.
         version: u32,
-        /// The members that have a lower one.
+        /// The members that have a lower one, or an older release of Little Raft.
         older: Vec<ReplicaId>,
         /// The members that do not respond.
         unreachable: Vec<ReplicaId>,

@@ -9,6 +9,7 @@ use littleraft_core::LogId;
 
 use super::context::Context;
 use super::encoding::Encoding;
+use super::encoding::write::Format;
 
 /// A state machine that controls the encoding of its commands and snapshots.
 ///
@@ -103,6 +104,15 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// If a snapshot for another replica fails with [`io::ErrorKind::InvalidData`], the replica
     /// repairs itself once the other members form a majority.
     fn snapshot(&self) -> io::Result<Self::Snapshot>;
+
+    /// Like [`snapshot`](Self::snapshot), in a format that all members can decode.
+    ///
+    /// # Errors
+    /// Also fails if that format cannot represent the state.
+    #[doc(hidden)]
+    fn snapshot_as(&self, _: Format) -> io::Result<Self::Snapshot> {
+        self.snapshot()
+    }
 
     /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.
     /// A state in memory is always restored before its first command, if only to the initial state.

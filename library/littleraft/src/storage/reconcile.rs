@@ -60,7 +60,8 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     }
     check_same_cluster(&at, storage)?;
     if at.position == restored.base.position {
-        // A restored state may have received its version only during the bootstrap.
+        // A restored state may have received these only during the bootstrap.
+        at.membership.min_release = restored.base.membership.min_release;
         at.membership.state_machine_version = restored.base.membership.state_machine_version;
     }
     let is_in_log = restored.term_at(at.position.index) == Some(at.position.term);

@@ -7,9 +7,10 @@ use crate::error::{FatalCause, StorageError};
 use crate::state_machine::raw::RawStateMachine;
 
 /// The major and minor version of this crate.
-const RELEASE: (u32, u32) = (0, 5);
-/// The first release that keeps the state machine version of a cluster.
-pub(crate) const VERSIONS_RELEASE: (u32, u32) = (0, 4);
+pub const RELEASE: (u32, u32) = (0, 5);
+/// The first release that keeps the state machine version of a cluster. It is the last one that
+/// does not announce itself.
+pub const VERSIONS_RELEASE: (u32, u32) = (0, 4);
 /// The first release that can delete a group.
 pub(crate) const DELETION_RELEASE: (u32, u32) = (0, 4);
 

@@ -102,6 +102,7 @@ impl Values {
                 settings_hash: self.flag().then(|| self.number()),
                 initial_state: self.flag().then(|| self.number()),
                 state_machine_version: self.flag().then(|| self.number() as u32),
+                release: self.flag().then(|| (0, self.number() as u32)),
             },
         ];
         self.pick(outcomes)

@@ -110,6 +110,24 @@ fn overwritten_time_in_whole_seconds_is_detected() {
 }
 
 #[test]
+fn type_that_can_never_be_saved_is_named() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    struct Event {}
+
+    state_machine! {
+        History { events: Vec<Event> }
+        type Command = ();
+        type Response = ();
+        fn apply(&mut self, (): (), _: &Context) {
+            self.events.push(Event {});
+        }
+    }
+    let checked = littleraft_testing::state_machine(History::default, [()]);
+    assert_broken(checked, "snapshot restores", "unknown field `type` (at `events`)");
+}
+
+#[test]
 fn field_missing_from_snapshot_is_detected() {
     state_machine! {
         Forgetful { #[serde(skip)] values: BTreeMap<u8, u8> }

@@ -11,10 +11,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{io, thread};
 
 use arbitrary::{Arbitrary, Unstructured};
-use littleraft::raw::{Bytes, RawStateMachine, Snapshot};
+use littleraft::internal::Format;
+use littleraft::raw::{Bytes, Encoding, RawStateMachine, Snapshot};
 use littleraft::{Context, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use serde_json::value::RawValue;
 
 trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
 
@@ -172,10 +175,10 @@ fn common_types_and_attributes_round_trip() {
 #[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Newtype(Option<u8>);
 
-/// Types with some values that MessagePack or serde cannot represent.
+/// Types with some values that plain MessagePack cannot distinguish from `None`.
 #[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Ambiguous {
-    Nested(Option<Option<u8>>),
+    Nested(Option<Option<Option<u8>>>),
     Unit { value: Option<()> },
     Newtype(Vec<Option<Box<Newtype>>>),
     Keys(BTreeMap<Option<Option<bool>>, u8>),
@@ -186,24 +189,62 @@ enum Ambiguous {
 #[serde(tag = "type")]
 enum Buffered {
     Nested { value: Option<Option<u8>> },
-    Wide { value: u128 },
 }
 
 #[test]
-fn values_are_never_altered() {
+fn nil_inside_some_round_trips() {
     for_all(|value: Ambiguous| {
-        for decoded in round_trips(&value, Ambiguous::Nested(None)).into_iter().flatten() {
-            assert_eq!(decoded, value);
+        for result in round_trips(&value, Ambiguous::Nested(None)) {
+            assert_eq!(result.unwrap(), value);
         }
     });
 }
 
+/// These bytes are stored, so they must never change.
 #[test]
-fn only_ambiguous_options_are_rejected() {
-    assert!(round_trips(&Some(None::<u8>), None).iter().all(Result::is_err));
-    assert!(round_trips(&Some(()), None).iter().all(Result::is_err));
-    assert!(round_trips(&Some(Some(1)), None).iter().all(Result::is_ok));
-    assert!(round_trips(&Some(vec![None::<u8>]), None).iter().all(Result::is_ok));
+fn extensions_have_the_documented_bytes() {
+    let nested = Encoding::MESSAGE_PACK.encode(&Some(Some(()))).unwrap();
+    assert_eq!(nested, b"\xc7\x0cRSome\xc7\x05RSome\xc0"[..]);
+    let packed = Encoding::MESSAGE_PACK.encode_checked(&vec![b'a'; 28], Format::Packed).unwrap();
+    assert_eq!(packed, [&b"\xc9\0\0\0\x20RVec8"[..], &[b'a'; 28]].concat());
+}
+
+#[test]
+fn extension_of_an_application_round_trips() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(rename = "_ExtStruct")]
+    struct Extension((i8, ByteBuf));
+
+    for (kind, length) in [(-1, 4), (82, 0), (82, 5), (7, 300)] {
+        let value = Some(Extension((kind, vec![1; length].into())));
+        assert_eq!(
+            Encoding::MESSAGE_PACK.encode(&value).unwrap(),
+            rmp_serde::to_vec(&value).unwrap()
+        );
+        assert_eq!(round_trips(&value, None).map(Result::unwrap), [(); 3].map(|()| value.clone()));
+    }
+}
+
+#[test]
+fn raw_json_round_trips() {
+    let value = RawValue::from_string("{ \"a\": 1.0 }".into()).unwrap();
+    let bytes = Encoding::MESSAGE_PACK.encode_checked(&value, Format::V0_5).unwrap();
+    assert_eq!(Encoding::<Box<RawValue>>::MESSAGE_PACK.decode(&bytes).unwrap().get(), value.get());
+    Encoding::MESSAGE_PACK.encode_checked(&value, Format::V0_4).unwrap_err();
+}
+
+/// The parts of a state are written while it is encoded, but not before their header.
+#[test]
+fn large_flattened_state_round_trips() {
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Catalog {
+        #[serde(flatten)]
+        texts: BTreeMap<String, String>,
+    }
+
+    let texts = (0..300).map(|key| (key.to_string(), "é".repeat(key * key))).collect();
+    let value = ("x".repeat(100_000), Catalog { texts }, vec![u64::MAX; 20_000]);
+    assert!(round_trips(&value, Default::default()).into_iter().all(|copy| copy.unwrap() == value));
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -230,8 +271,8 @@ fn assert_depth_limits<T: Value>(nested: fn(usize) -> T) {
     let accepted = |depth| round_trips(&nested(depth), nested(1)).map(|result| result.is_ok());
     assert_eq!(accepted(128), [true, true, true]);
     assert_eq!(accepted(129), [false, false, true]);
-    assert_eq!(accepted(256), [false, false, true]);
-    assert_eq!(accepted(257), [false, false, false]);
+    assert_eq!(accepted(4_096), [false, false, true]);
+    assert_eq!(accepted(4_097), [false, false, false]);
 }
 
 #[test]
@@ -253,10 +294,12 @@ fn deeply_nested_input_does_not_overflow_the_stack() {
         let nested = |level: &[u8]| Bytes::from(level.repeat(100_000));
         let chain = Cell::<Chain>::COMMAND_ENCODING.decode(&nested(b"\x81\xa4Link"));
         let tagged = Cell::<TaggedChain>::COMMAND_ENCODING.decode(&nested(b"\x81\xa4next"));
-        assert_eq!(chain.unwrap_err().to_string(), "depth limit exceeded (near `Link`)");
-        assert_eq!(tagged.unwrap_err().to_string(), "depth limit exceeded");
+        assert!(chain.unwrap_err().to_string().contains("more than 128 levels (at `Link.Link."));
+        assert_eq!(tagged.unwrap_err().to_string(), "a value is inside more than 128 levels");
     });
 }
+
+const TOO_MANY_WRAPPERS: &str = "a value is inside more than 32 `Some`s and newtypes";
 
 /// A recursive type that adds no level to its encoding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -276,7 +319,7 @@ fn deep_newtype_is_not_encoded() {
     with_default_stack(|| {
         let deep = (0..1_000_000).fold(Wrapper(None), |inner, _| Wrapper(Some(inner.into())));
         let error = Cell::<Wrapper>::COMMAND_ENCODING.encode(&deep).unwrap_err();
-        assert_eq!(error.to_string(), "depth limit exceeded");
+        assert_eq!(error.to_string(), TOO_MANY_WRAPPERS);
     });
 }
 
@@ -285,6 +328,6 @@ fn endless_newtype_is_not_decoded() {
     with_default_stack(|| {
         // Any value other than nil is a `Some`, which consumes no input.
         let error = Cell::<Wrapper>::COMMAND_ENCODING.decode(&Bytes::from_static(&[1]));
-        assert_eq!(error.unwrap_err().to_string(), "depth limit exceeded");
+        assert_eq!(error.unwrap_err().to_string(), TOO_MANY_WRAPPERS);
     });
 }

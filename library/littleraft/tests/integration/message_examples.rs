@@ -252,6 +252,7 @@ fn joining() -> Vec<Body> {
         address_hashes: vec![121, 122],
         state_machine_version: Some(123),
         predecessor: Some(124),
+        release: Some((152, 153)),
         sent: Instant::from_nanos(119),
         round_trip: Duration::from_nanos(120),
         latency: Some(121),
@@ -290,6 +291,7 @@ fn joining() -> Vec<Body> {
             settings_hash: Some(116),
             initial_state: Some(117),
             state_machine_version: Some(125),
+            release: Some((154, 155)),
         },
     ];
     for outcome in others.into_iter().chain(reasons.map(JoinOutcome::Rejected)) {

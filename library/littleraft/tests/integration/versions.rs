@@ -244,7 +244,7 @@ fn command_above_the_declared_version_is_invalid() {
 }
 
 /// Saves a backup of a sole member, and restores it as the same member.
-fn back_up_and_restore<const V: u32>(hosts: &Hosts, replica: Replica<Release<V>>) {
+pub fn back_up_and_restore<M: StateMachine>(hosts: &Hosts, replica: Replica<M>) {
     let mut file = Vec::new();
     time::block_on(take_backup(&replica)).unwrap().write_to(&mut file).unwrap();
     stop([replica]);

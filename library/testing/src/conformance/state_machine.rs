@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io, thread};
 
 use littleraft::Context;
+use littleraft::internal::Format;
 use littleraft::raw::{
     Bytes, DurableStateMachine, Kind, LibraryState, LogId, RawStateMachine, Snapshot,
 };
@@ -203,7 +204,7 @@ impl Step {
         let mut context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
         context.version = M::VERSION;
         let command = M::COMMAND_ENCODING
-            .encode(command)
+            .encode_checked(command, Format::V0_5)
             .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;
         Ok(Self { number, command, context })
     }

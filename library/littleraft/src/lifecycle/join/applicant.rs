@@ -12,6 +12,8 @@ pub(crate) struct Applicant {
     pub is_witness: bool,
     /// The version of its state machine.
     pub version: u32,
+    /// The highest release that a cluster may require if this replica is an initial member.
+    pub release: (u32, u32),
     pub data: DiskContents,
 }
 

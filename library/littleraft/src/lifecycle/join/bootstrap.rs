@@ -131,6 +131,7 @@ impl Bootstrap {
             settings_hash: is_ready.then(|| self.settings_hash()),
             initial_state: self.initial_state(own),
             state_machine_version: Some(own.version),
+            release: Some(own.release),
         }
     }
 
@@ -217,7 +218,18 @@ impl Bootstrap {
             ..Membership::initial(members)
         };
         set_initial_version(&mut first, self.initial_version(own, peers));
+        first.min_release = first.min_release.max(self.initial_release(own, peers));
         Ok(first)
+    }
+
+    /// Returns the lowest release of the initial members, unless one of them announces none.
+    fn initial_release(&self, own: &Applicant, peers: &Discovery) -> Option<(u32, u32)> {
+        let release_of = |id| match peers.replies.get(&id).map(|reply| &reply.outcome) {
+            _ if id == own.id.replica => Some(own.release),
+            Some(JoinOutcome::NoCluster { release, .. }) => *release,
+            _ => None,
+        };
+        self.members.iter().map(|member| release_of(member.id)).min()?
     }
 
     /// Returns the state machine version of the backup if it has one, and otherwise the lowest

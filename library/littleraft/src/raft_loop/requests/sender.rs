@@ -1,6 +1,6 @@
 //! Admits and queues a request, on the caller's thread.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::arena::Arena;
 use super::channels::{Request, Senders};
 use super::pacer::{COMMAND_BYTES_MAX, TimeLimits};
-use super::submission::Submission;
+use super::submission::{Submission, Support};
 use crate::config::Config;
 use crate::error::{ProposeError, ReadError, RequestError, Unavailable};
 use crate::raft_loop::shared_core::SharedCore;
@@ -32,6 +32,8 @@ pub(crate) struct RequestSender<M: RawStateMachine> {
     /// A repair replaces the channels.
     channels: Mutex<Arc<Senders<M>>>,
     arena: Mutex<Arena>,
+    /// Set once the cluster is known to support the encoding of release 0.5.
+    pub(crate) has_format_0_5: OnceLock<()>,
     pub(crate) command_limit: Arc<Limit>,
     read_limit: Arc<Limit>,
     /// An operator must be able to act even if reads have piled up.
@@ -50,6 +52,7 @@ impl<M: RawStateMachine> RequestSender<M> {
         Self {
             channels: Mutex::new(channels),
             arena: Mutex::default(),
+            has_format_0_5: OnceLock::new(),
             command_limit: Limit::new(
                 config.uncommitted_bytes,
                 COMMAND_OVERHEAD_BYTES,
@@ -67,7 +70,7 @@ impl<M: RawStateMachine> RequestSender<M> {
         &self,
         kind: EntryKind,
         payload: Bytes,
-        version: u32,
+        needs: Support,
         term: Option<u64>,
         timeout: Option<Duration>,
         waiter: fn(Responder<T, ProposeError>) -> Waiter<M::Response>,
@@ -80,7 +83,7 @@ impl<M: RawStateMachine> RequestSender<M> {
                 checksum: crc32c::crc32c(&payload),
                 payload,
                 term,
-                version,
+                needs,
                 timeout,
                 limits: TimeLimits::default(),
                 ticket: responder.ticket(),

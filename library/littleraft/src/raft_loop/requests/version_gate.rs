@@ -1,4 +1,4 @@
-//! Keeps a command out of the log until the cluster's state machine version allows it.
+//! Keeps a command out of the log until the cluster's state machine version and release allow it.
 //!
 //! The check is made here and not by the leader, whose binary may be too old to make it. The
 //! version never falls, so a command may pass as soon as this replica has committed the version
@@ -11,13 +11,14 @@ use std::mem;
 use littleraft_core::{Input, Instant, Raft, Rejection};
 
 use super::proposals::PendingProposals;
-use super::submission::Submission;
+use super::submission::{Submission, Support};
 use crate::error::{ProposeError, Unavailable};
 use crate::raft_loop::shared_core::Core;
+use crate::state_machine::encoding::write::UPGRADE_HINT;
 
 pub(crate) struct VersionGate<R> {
-    /// The highest version that is known to be committed.
-    version: u32,
+    /// What the committed membership is known to support.
+    support: Support,
     /// The commands that arrived before the current check began.
     in_check: Vec<Submission<R>>,
     check: Check,
@@ -37,16 +38,22 @@ enum Check {
 
 impl<R: Send + 'static> VersionGate<R> {
     pub(crate) fn new() -> Self {
-        Self { version: 0, in_check: Vec::new(), check: Check::Idle, waiting: VecDeque::new() }
+        Self {
+            support: Support::default(),
+            in_check: Vec::new(),
+            check: Check::Idle,
+            waiting: VecDeque::new(),
+        }
     }
 
-    pub(crate) fn version(&self) -> u32 {
-        self.version
+    pub(crate) fn support(&self) -> Support {
+        self.support
     }
 
     /// Passes a command on to `proposals`, or holds it for [`release`](Self::release).
     pub(crate) fn add(&mut self, command: Submission<R>, proposals: &mut PendingProposals<R>) {
-        if command.version <= self.version && self.in_check.is_empty() && self.waiting.is_empty() {
+        if self.support.covers(command.needs) && self.in_check.is_empty() && self.waiting.is_empty()
+        {
             proposals.add(command);
         } else {
             self.waiting.push_back(command);
@@ -55,14 +62,14 @@ impl<R: Send + 'static> VersionGate<R> {
 
     /// Passes on or rejects the commands that can be decided, and starts a check for the others.
     pub(crate) fn release(&mut self, core: &mut Core, proposals: &mut PendingProposals<R>) {
-        self.update_version(&core.raft);
+        self.update_support(&core.raft);
         if self.is_decided(&core.raft) {
             self.finish_check(proposals);
         }
         if !matches!(self.check, Check::Idle) {
             return;
         }
-        let allowed = self.waiting.iter().take_while(|command| command.version <= self.version);
+        let allowed = self.waiting.iter().take_while(|command| self.support.covers(command.needs));
         for command in self.waiting.drain(..allowed.count()) {
             proposals.add(command);
         }
@@ -97,11 +104,13 @@ impl<R: Send + 'static> VersionGate<R> {
         self.waiting.retain(|command| !command.ticket.is_over());
     }
 
-    fn update_version(&mut self, raft: &Raft) {
-        // `committed_membership` clones, so check the newest one first, whose version is never lower.
-        if raft.membership().version_of_state_machine() > self.version {
-            let committed = raft.committed_membership().membership;
-            self.version = self.version.max(committed.version_of_state_machine());
+    fn update_support(&mut self, raft: &Raft) {
+        // `committed_membership` clones, so check the newest one first, which never supports less.
+        if !self.support.covers(Support::of(raft.membership())) {
+            let committed = Support::of(&raft.committed_membership().membership);
+            if committed.covers(self.support) {
+                self.support = committed;
+            }
         }
     }
 
@@ -116,13 +125,18 @@ impl<R: Send + 'static> VersionGate<R> {
     fn finish_check(&mut self, proposals: &mut PendingProposals<R>) {
         let is_confirmed = !matches!(mem::replace(&mut self.check, Check::Idle), Check::Rejected);
         for command in self.in_check.drain(..) {
-            let (needed, current) = (command.version, self.version);
-            if needed <= current {
+            let (needed, current) = (command.needs.version, self.support.version);
+            if self.support.covers(command.needs) {
                 proposals.add(command);
-            } else if is_confirmed {
+            } else if !is_confirmed {
+                proposals.reject(command, Unavailable::Busy.into());
+            } else if needed > current {
                 proposals.reject(command, ProposeError::TooNew { needed, current });
             } else {
-                proposals.reject(command, Unavailable::Busy.into());
+                let values =
+                    "`Some(None)`, `Some(())`, a JSON `null` in an `Option` or a `RawValue`";
+                let text = format!("a command with {values} {UPGRADE_HINT}");
+                proposals.reject(command, ProposeError::Invalid(text));
             }
         }
     }

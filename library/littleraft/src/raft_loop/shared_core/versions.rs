@@ -1,22 +1,31 @@
-//! The state machine versions that the members have announced in their replies to pings.
+//! The versions that the members have announced in their replies to pings.
 
 use std::collections::BTreeMap;
 
 use littleraft_core::message::Ping;
 use littleraft_core::{Instant, MemberId, Membership, ReplicaId};
 
+use crate::storage::release::{RELEASE, VERSIONS_RELEASE};
+
+/// The versions of a binary's state machine and of its library.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Binary {
+    pub(crate) version: u32,
+    pub(crate) release: (u32, u32),
+}
+
 pub(crate) struct Versions {
     id: ReplicaId,
-    /// The version of this replica's binary.
-    pub(crate) own: u32,
-    /// Each member's last version, and the time of the ping that it has answered with it.
-    announced: BTreeMap<ReplicaId, (u32, Instant)>,
+    pub(crate) own: Binary,
+    /// Each member's last binary, and the time of the ping that it has answered with it.
+    announced: BTreeMap<ReplicaId, (Binary, Instant)>,
     /// Whether all members should be pinged now.
     pub(crate) wants_pings: bool,
 }
 
 impl Versions {
-    pub(crate) fn new(id: ReplicaId, own: u32) -> Self {
+    pub(crate) fn new(id: ReplicaId, version: u32) -> Self {
+        let own = Binary { version, release: RELEASE };
         Self { id, own, announced: BTreeMap::new(), wants_pings: false }
     }
 
@@ -34,17 +43,18 @@ impl Versions {
             && (previous..=now).contains(&ping.sent)
             && let Some(version) = ping.state_machine_version
         {
-            self.announced.insert(from.replica, (version, ping.sent));
+            let binary = Binary { version, release: ping.release.unwrap_or(VERSIONS_RELEASE) };
+            self.announced.insert(from.replica, (binary, ping.sent));
             self.announced.retain(|id, _| membership.member(*id).is_some());
         }
     }
 
-    /// Returns the version with which a member has answered a ping from `since` or later.
-    pub(crate) fn announced_since(&self, id: ReplicaId, since: Instant) -> Option<u32> {
+    /// Returns the binary with which a member has answered a ping from `since` or later.
+    pub(crate) fn announced_since(&self, id: ReplicaId, since: Instant) -> Option<Binary> {
         if id == self.id {
             return Some(self.own);
         }
-        let (version, sent_at) = *self.announced.get(&id)?;
-        (sent_at >= since).then_some(version)
+        let (binary, sent_at) = *self.announced.get(&id)?;
+        (sent_at >= since).then_some(binary)
     }
 }

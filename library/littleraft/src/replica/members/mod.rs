@@ -116,11 +116,13 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
-    /// Raises the cluster's [state machine version](crate::StateMachine::VERSION) to the highest one
-    /// of any member, and returns it. Call this on any replica, once all run the new binary.
+    /// Raises the cluster's [state machine version](crate::StateMachine::VERSION) and its release
+    /// of Little Raft to the highest ones of any member, and returns the version. Call this on any
+    /// replica, once all run the new binary.
     ///
-    /// The commands of that version are then accepted on every replica, and older binaries refuse
-    /// to start. If no member has a higher version than the cluster, nothing changes.
+    /// The commands of that version and the formats of that release are then accepted on every
+    /// replica, and older binaries refuse to start. If no member has a higher version or release
+    /// than the cluster, nothing changes.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));

@@ -1,30 +1,30 @@
-//! The nesting limit, which keeps encoding, decoding and hashing within a thread's stack.
+//! The nesting limits, which keep encoding, decoding and hashing within their stack.
 
-/// The limit of `Some`s and newtypes around one value. They add no level to the encoding, so the
-/// limit of levels does not end a type that consists only of them.
-const WRAPPERS_MAX: u8 = 32;
+use std::io;
 
-/// The nesting that a value may still have.
-#[derive(Clone, Copy)]
-pub(super) struct Depth {
-    levels: u16,
-    wrappers: u8,
-}
+/// The limit of arrays and maps around a value in a command or a response.
+pub(super) const MESSAGE_DEPTH_MAX: usize = 128;
+/// The limit for a state in 0.4.0, which fits on the stack of any thread.
+pub(super) const DEPTH_MAX_0_4: usize = 256;
 
-impl Depth {
-    pub(super) const fn new(levels: u16) -> Self {
-        Self { levels, wrappers: WRAPPERS_MAX }
+// These are the targets of `corosensei` in `Cargo.toml`.
+cfg_select! {
+    any(target_arch = "x86_64", all(unix, target_arch = "aarch64")) => {
+        /// The limit for a state.
+        pub(super) const STATE_DEPTH_MAX: usize = 4096;
+
+        /// Runs `work` on a stack with 16 KiB for each level of a state, of which only the used
+        /// pages take memory. Growing the stack on demand would not cover the recursion in which
+        /// serde decodes a buffered value, and another thread would need the state to be `Sync`.
+        pub(super) fn on_state_stack<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+            corosensei::on_stack(corosensei::stack::DefaultStack::new(STATE_DEPTH_MAX << 14)?, work)
+        }
     }
+    _ => {
+        pub(super) const STATE_DEPTH_MAX: usize = DEPTH_MAX_0_4;
 
-    /// Returns the depth of the elements of an array or a map, unless they exceed the limit.
-    #[inline]
-    pub(super) fn nested(self) -> Option<Self> {
-        self.levels.checked_sub(1).map(Self::new)
-    }
-
-    /// Returns the depth of the value in a `Some` or a newtype, unless it exceeds the limit.
-    #[inline]
-    pub(super) fn wrapped(self) -> Option<Self> {
-        Some(Self { wrappers: self.wrappers.checked_sub(1)?, ..self })
+        pub(super) fn on_state_stack<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+            work()
+        }
     }
 }

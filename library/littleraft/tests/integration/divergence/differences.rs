@@ -3,12 +3,14 @@
 use serde::{Deserializer, Serializer};
 
 use super::*;
+use crate::exact_values::Cell;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Catalog<const RELEASE: u8 = 0, const VERSION: u32 = 0> {
     owners: Vec<u64>,
     labels: Labels,
     refund: Amount,
+    cell: Option<Cell>,
     /// Makes this replica prepare its snapshots in the background.
     #[serde(skip)]
     has_copies: bool,
@@ -51,6 +53,8 @@ enum Edit {
     SetOwner(u64),
     AddLabels,
     RefundNothing,
+    /// Stores bytes that are decoded as text.
+    StoreBlob,
     /// Responds with the `Debug` text of a hash table.
     FindUnknownNode,
 }
@@ -68,6 +72,7 @@ impl<const RELEASE: u8, const VERSION: u32> StateMachine for Catalog<RELEASE, VE
             Edit::SetOwner(id) => self.owners = vec![if RELEASE == CHANGED { 2 * id } else { id }],
             Edit::AddLabels => self.labels.0.extend('a'..='z'),
             Edit::RefundNothing => self.refund = Amount("-0".into()),
+            Edit::StoreBlob => self.cell = Some(Cell::Blob("abc".into())),
             Edit::FindUnknownNode => return Err(format!("not one of {nodes:?}")),
         }
         Ok(())
@@ -138,8 +143,17 @@ fn state_with_a_random_encoding_is_never_paused() {
 /// Only the replicas that have not restarted can see the cause.
 #[test]
 fn state_that_changes_in_a_snapshot_stays_available() {
+    assert_change_in_a_snapshot_is_reported(Edit::RefundNothing);
+}
+
+#[test]
+fn bytes_that_become_text_in_a_snapshot_are_reported() {
+    assert_change_in_a_snapshot_is_reported(Edit::StoreBlob);
+}
+
+fn assert_change_in_a_snapshot_is_reported(edit: Edit) {
     let hosts = Hosts::new();
-    let [first, second, third] = start_and_edit(&hosts, Edit::RefundNothing);
+    let [first, second, third] = start_and_edit(&hosts, edit);
     stop([third]);
     let third = start_catalog::<0, 0>(&hosts, 3);
     time::sleep(2 * SECOND);

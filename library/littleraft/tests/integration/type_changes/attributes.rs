@@ -188,6 +188,19 @@ fn new_field_is_rejected_if_another_type_has_its_name() {
 }
 
 #[test]
+fn new_field_is_rejected_if_a_neighbor_has_other_fields_or_omits_it() {
+    #[derive(Serialize, Deserialize)]
+    struct Optional {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        fee: Option<u64>,
+    }
+    assert_buffered_fee_is_unknown::<Pair<Optional, Old>>(json!({"first": {}, "second": NEW}));
+    assert_unknown::<(Plain<u8>, Untagged<Old>)>("fee", (Plain { inner: 1 }, NEW));
+    assert_unknown::<Untagged<(u8, Old)>>("fee", (1, NEW));
+    assert_unknown::<HashMap<New, Untagged<Old>>>("fee", HashMap::from([(NEW, NEW)]));
+}
+
+#[test]
 fn new_field_is_rejected_beside_optional_fields() {
     #[derive(Serialize, Deserialize)]
     struct Optional {

@@ -52,9 +52,15 @@ const CHANGES: &[Change] = &[
         culprits: &["bonus"],
     },
     Change {
-        name: "Add a field to a unit variant",
+        name: "Add an optional field",
         old: Old::Unit,
         new: New::Unit { bonus: None },
+        culprits: &[],
+    },
+    Change {
+        name: "Add an optional field, and use it",
+        old: Old::Unit,
+        new: New::Unit { bonus: Some(7) },
         culprits: &["Unit"],
     },
     Change {
@@ -171,8 +177,8 @@ fn describe(change: &Change, result: Result<(), Failure>) -> String {
     let Err(Failure { release, message }) = result else {
         return "works".into();
     };
-    let is_named = |name| message.contains(&format!("`{name}`"));
-    assert!(change.culprits.iter().any(is_named), "{}: {message}", change.name);
+    let is_named = |name| message.split(['`', '.']).any(|word| word == name);
+    assert!(change.culprits.iter().copied().any(is_named), "{}: {message}", change.name);
     format!("{release} stops")
 }
 

@@ -56,7 +56,14 @@ fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -
     let mut settings = settings(id);
     adjust(&mut settings);
     Joiner::new(
-        Applicant { settings, id: member_id(id), is_witness: false, version: 0, data },
+        Applicant {
+            settings,
+            id: member_id(id),
+            is_witness: false,
+            version: 0,
+            release: (0, 5),
+            data,
+        },
         1,
         1,
     )
