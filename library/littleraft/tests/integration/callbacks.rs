@@ -21,7 +21,8 @@ struct App {
     total: Arc<Mutex<u64>>,
     /// The time of a timer, and whether it panics.
     timer: Option<(SystemTime, bool)>,
-    setting: Option<Option<u8>>,
+    /// Serde cannot encode a time before 1970.
+    date: Option<SystemTime>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -42,7 +43,9 @@ impl StateMachine for App {
             Command::Add(amount) => *total += amount,
             Command::AddAll(amounts) => *total += amounts.values().sum::<u64>(),
             Command::SetTimer { panics } => self.timer = Some((context.time, panics)),
-            Command::BreakSnapshots(breaks) => self.setting = breaks.then_some(None),
+            Command::BreakSnapshots(breaks) => {
+                self.date = breaks.then(|| SystemTime::UNIX_EPOCH - Duration::from_secs(1))
+            }
         }
         *total
     }

@@ -112,19 +112,21 @@ fn overwritten_time_in_whole_seconds_is_detected() {
 #[test]
 fn type_that_can_never_be_saved_is_named() {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    #[serde(tag = "type")]
-    struct Event {}
+    struct Event {
+        #[serde(skip_deserializing)]
+        cached: u8,
+    }
 
     state_machine! {
         History { events: Vec<Event> }
         type Command = ();
         type Response = ();
         fn apply(&mut self, (): (), _: &Context) {
-            self.events.push(Event {});
+            self.events.push(Event { cached: 0 });
         }
     }
     let checked = littleraft_testing::state_machine(History::default, [()]);
-    assert_broken(checked, "snapshot restores", "unknown field `type` (at `events`)");
+    assert_broken(checked, "snapshot restores", "unknown field `cached` (at `events`)");
 }
 
 #[test]
@@ -163,9 +165,10 @@ fn unencodable_response_is_detected() {
     state_machine! {
         Set { values: BTreeMap<u8, ()> }
         type Command = u8;
-        type Response = Option<()>;
-        fn apply(&mut self, value: u8, _: &Context) -> Option<()> {
-            self.values.insert(value, ())
+        type Response = Option<std::time::SystemTime>;
+        fn apply(&mut self, value: u8, _: &Context) -> Self::Response {
+            // Serde cannot encode a time before 1970.
+            self.values.insert(value, ()).map(|()| UNIX_EPOCH - std::time::Duration::from_secs(1))
         }
     }
     assert_broken(

@@ -17,6 +17,7 @@ use littleraft::{Context, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use serde_json::json;
 use serde_json::value::RawValue;
 
 trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
@@ -231,6 +232,30 @@ fn raw_json_round_trips() {
     let bytes = Encoding::MESSAGE_PACK.encode_checked(&value, Format::V0_5).unwrap();
     assert_eq!(Encoding::<Box<RawValue>>::MESSAGE_PACK.decode(&bytes).unwrap().get(), value.get());
     Encoding::MESSAGE_PACK.encode_checked(&value, Format::V0_4).unwrap_err();
+}
+
+#[test]
+fn struct_with_a_tag_round_trips() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    struct Event {
+        id: u8,
+    }
+
+    let events = vec![Event { id: 1 }, Event { id: 2 }];
+    assert!(round_trips(&events, Vec::new()).into_iter().all(|copy| copy.unwrap() == events));
+    let error = Encoding::MESSAGE_PACK.encode_checked(&events, Format::V0_4).unwrap_err();
+    assert!(error.to_string().contains("finish_upgrade"), "{error}");
+    for other in [json!({"a": "Other", "id": 1}), json!({"id": 1, "note": "Event"})] {
+        let bytes = Encoding::MESSAGE_PACK.encode(&other).unwrap();
+        Encoding::<Event>::MESSAGE_PACK.decode(&bytes).unwrap_err();
+    }
+}
+
+#[test]
+fn packed_bytes_are_not_truncated_to_a_shorter_array() {
+    let packed = Encoding::MESSAGE_PACK.encode_checked(&vec![1_u8; 40], Format::Packed).unwrap();
+    Encoding::<[u8; 32]>::MESSAGE_PACK.decode(&packed).unwrap_err();
 }
 
 /// The parts of a state are written while it is encoded, but not before their header.

@@ -16,6 +16,9 @@ use crate::error::{ProposeError, Unavailable};
 use crate::raft_loop::shared_core::Core;
 use crate::state_machine::encoding::write::UPGRADE_HINT;
 
+const NEW_VALUES: &str =
+    "`Some(None)`, `Some(())`, a JSON `null` in an `Option`, a `RawValue` or a struct with a `tag`";
+
 pub(crate) struct VersionGate<R> {
     /// What the committed membership is known to support.
     support: Support,
@@ -133,9 +136,7 @@ impl<R: Send + 'static> VersionGate<R> {
             } else if needed > current {
                 proposals.reject(command, ProposeError::TooNew { needed, current });
             } else {
-                let values =
-                    "`Some(None)`, `Some(())`, a JSON `null` in an `Option` or a `RawValue`";
-                let text = format!("a command with {values} {UPGRADE_HINT}");
+                let text = format!("a command with {NEW_VALUES} {UPGRADE_HINT}");
                 proposals.reject(command, ProposeError::Invalid(text));
             }
         }

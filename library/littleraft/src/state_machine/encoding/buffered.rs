@@ -1,12 +1,11 @@
 //! Detects unknown fields in the values that serde buffers.
 //!
 //! For `tag`, `untagged` and `flatten`, serde copies a value into a private buffer and decodes the
-//! copy, so the deserializer cannot observe that a field is ignored. It counts the fields by name
-//! instead, and they are counted again in the decoded value. A field was dropped if its name has
-//! become rarer. If a map has disappeared or another name has become more frequent, the type has
-//! converted its data, as `alias` and `from` do, and that is accepted.
+//! copy, so the deserializer cannot observe that a field is ignored. It counts the *shapes* of such
+//! maps instead, which are their sets of keys, and the decoded value is counted again. A field was
+//! dropped if a shape has become rarer, and a struct with a part of its keys more frequent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::{io, mem};
 
 use serde::Serialize;
@@ -15,63 +14,61 @@ use serde::de::value::Error;
 use super::path::{Path, locate};
 use super::walk::{Group, Leaf, Sink, walk};
 
-/// The counts for each outermost buffered value, by its path. Within that value, the input does not
-/// distinguish fields from other keys, so maps are grouped only by their depth and their variant.
+/// A map with more keys holds data rather than fields, and is not counted.
+pub(super) const FIELDS_MAX: usize = 256;
+/// The limits beyond which nothing is counted. Only a recursive type has more paths, and only maps
+/// whose keys are data have more shapes.
+const PATHS_MAX: usize = 1024;
+const SHAPES_MAX: usize = 4096;
+
+/// The shapes by the path of the outermost buffered value. Within that value, the input does not
+/// distinguish fields from other keys, so only their depth locates the maps.
 #[derive(Default)]
-pub(super) struct Census(BTreeMap<Vec<&'static str>, BTreeMap<(usize, String), Maps>>);
-
-/// The string keys of one map, and the variant if it is an enum with a `tag`.
-#[derive(Default)]
-pub(super) struct Fields {
-    pub(super) list: Vec<(String, Field)>,
-    pub(super) variant: String,
-}
-
-#[derive(Clone, Copy, Default, PartialEq)]
-pub(super) enum Field {
-    /// Nil or skipped. Dropping such a field loses nothing.
-    Omitted,
-    /// A value that `skip_serializing_if` usually omits, such as zero or an empty list.
-    Empty,
-    #[default]
-    Present,
-}
-
-impl Fields {
-    /// Returns whether a map of this length may be a struct.
-    pub(super) fn is_counted(length: usize) -> bool {
-        length <= 256
-    }
-}
+pub(super) struct Census(BTreeMap<Vec<&'static str>, BTreeMap<usize, Shapes>>);
 
 #[derive(Default)]
-struct Maps {
-    decoded: u64,
-    encoded: u64,
-    has_struct: bool,
-    fields: BTreeMap<String, Count>,
+struct Shapes {
+    /// The key whose value is the variant, if these maps are enums with a `tag`.
+    tag: Option<String>,
+    counts: BTreeMap<Shape, Count>,
 }
 
-/// How often a name was decoded, and how often it is encoded again.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Shape {
+    variant: Option<String>,
+    /// The keys whose values are not nil. Dropping one of the others loses nothing.
+    keys: BTreeSet<String>,
+}
+
 #[derive(Default)]
 struct Count {
-    decoded: u64,
-    decoded_empty: u64,
-    in_structs: u64,
-    in_collections: u64,
-    omitted: u64,
+    /// How much more often the shape is encoded than it was decoded.
+    surplus: i64,
+    is_struct: bool,
+    /// The fields that those structs have skipped, or that were nil.
+    omitted: BTreeSet<String>,
+}
+
+/// A map that is being counted.
+#[derive(Default)]
+pub(super) struct Map {
+    pub(super) keys: BTreeSet<String>,
+    /// The key and the value that may be a tag.
+    pub(super) tag: Option<(String, String)>,
+    omitted: BTreeSet<String>,
+    is_struct: bool,
 }
 
 impl Census {
-    pub(super) fn count_decoded(&mut self, path: &Path, fields: Fields) {
+    pub(super) fn count_decoded(&mut self, path: &Path, map: Map) {
         let Some(root) = path.buffered() else { return };
-        let levels = self.0.entry(root.to_vec()).or_default();
-        let maps = levels.entry((path.labels().len(), fields.variant)).or_default();
-        maps.decoded += 1;
-        for (name, field) in fields.list {
-            let count = maps.fields.entry(name).or_default();
-            count.decoded += u64::from(field != Field::Omitted);
-            count.decoded_empty += u64::from(field == Field::Empty);
+        if self.0.len() < PATHS_MAX || self.0.contains_key(root) {
+            let shapes = self.0.entry(root.to_vec()).or_default().entry(path.depth()).or_default();
+            // Deeper maps can have different types, which the output cannot distinguish.
+            if shapes.counts.is_empty() && path.depth() == root.len() + 1 {
+                shapes.tag = map.tag.clone().map(|(key, _)| key);
+            }
+            shapes.count(map, -1);
         }
     }
 
@@ -81,74 +78,73 @@ impl Census {
         if self.0.is_empty() {
             return Ok(());
         }
-        let recount = Recount { census: self, text: String::new(), field: Field::Present };
+        let recount = Recount { census: self, text: String::new(), is_nil: false };
         // A value that can only be decoded, such as a former variant, has not shown a loss.
         walk(value, recount, depth_max).map_or(Ok(()), |recount| recount.census.verdict())
     }
 
     fn verdict(&self) -> io::Result<()> {
-        for (root, levels) in &self.0 {
-            if let Some(name) = levels.values().find_map(Maps::dropped_field) {
+        for (root, depths) in &self.0 {
+            if let Some(name) = depths.values().find_map(Shapes::dropped_field) {
                 return Err(locate(root, format!("unknown field `{name}`")));
             }
         }
         Ok(())
     }
+}
 
-    fn count_encoded(&mut self, path: &Path, fields: Fields, is_struct: bool) -> Option<()> {
-        let levels = self.0.get_mut(path.buffered()?)?;
-        let mut level = (path.labels().len(), fields.variant);
-        if !levels.contains_key(&level) {
-            level.1.clear();
+impl Shapes {
+    fn count(&mut self, Map { keys, tag, omitted, is_struct }: Map, change: i64) {
+        let variant = tag.filter(|(key, _)| Some(key) == self.tag.as_ref()).map(|(_, name)| name);
+        if keys.len() <= FIELDS_MAX && self.counts.len() < SHAPES_MAX {
+            let count = self.counts.entry(Shape { variant, keys }).or_default();
+            count.surplus += change;
+            count.is_struct |= is_struct;
+            count.omitted.extend(omitted);
         }
-        let maps = levels.get_mut(&level)?;
-        maps.encoded += 1;
-        maps.has_struct |= is_struct;
-        for (name, field) in fields.list {
-            if is_struct || maps.fields.contains_key(&name) {
-                let count = maps.fields.entry(name).or_default();
-                match field {
-                    Field::Omitted => count.omitted += 1,
-                    _ if is_struct => count.in_structs += 1,
-                    _ => count.in_collections += 1,
+    }
+
+    fn dropped_field(&self) -> Option<&String> {
+        let inputs = self.counts.iter().filter(|(_, count)| count.surplus < 0);
+        let mut inputs = inputs.take_while(|_| self.counts.len() < SHAPES_MAX);
+        inputs.find_map(|(input, _)| {
+            let mut dropped = None;
+            for (output, count) in &self.counts {
+                if count.surplus <= 0 || !count.is_struct || output.variant != input.variant {
+                    continue;
+                }
+                // The input is explained if a struct has kept or renamed all its keys.
+                let mut missing = input.keys.difference(&output.keys);
+                let name = missing.find(|name| !count.omitted.contains(*name))?;
+                if output.keys.len() == input.keys.len() {
+                    return None;
+                } else if output.keys.is_subset(&input.keys) {
+                    dropped = dropped.max(Some((output.keys.len(), name)));
                 }
             }
-        }
-        Some(())
+            dropped.map(|(_, name)| name)
+        })
     }
 }
 
-impl Maps {
-    fn dropped_field(&self) -> Option<&String> {
-        let has_gained = self.fields.values().any(|count| count.in_structs > count.decoded);
-        if has_gained || self.encoded < self.decoded || !self.has_struct {
-            return None;
-        }
-        let kept = |count: &Count| {
-            count.in_structs + count.in_collections + count.omitted.min(count.decoded_empty)
-        };
-        self.fields.iter().find(|(_, count)| kept(count) < count.decoded).map(|(name, _)| name)
-    }
-}
-
-/// Counts the fields of a decoded value.
+/// Counts the shapes in a decoded value.
 struct Recount<'a> {
     census: &'a mut Census,
     /// The last value, if it was a string.
     text: String,
-    field: Field,
+    is_nil: bool,
 }
 
 impl Sink for Recount<'_> {
-    /// The fields of a map that is counted, and whether it is a struct.
-    type Open = Option<(Fields, bool)>;
+    /// A map that is counted, and its current key.
+    type Open = Option<(Map, String)>;
 
     fn leaf(&mut self, leaf: Leaf<'_>, path: &Path) -> Result<(), Error> {
         self.text.clear();
         if let (Leaf::Text(text), Some(_)) = (leaf, path.buffered()) {
             self.text.push_str(text);
         }
-        self.field = if let Leaf::Nil(0) = leaf { Field::Omitted } else { Field::Present };
+        self.is_nil = matches!(leaf, Leaf::Nil(0));
         Ok(())
     }
 
@@ -163,37 +159,37 @@ impl Sink for Recount<'_> {
         {
             path.mark_buffered();
         }
-        let is_counted = group.has_keys() && length.is_none_or(Fields::is_counted);
+        let is_counted =
+            group.has_keys() && length <= Some(FIELDS_MAX) && path.buffered().is_some();
         let is_struct = group == Group::Struct || length.is_none();
-        Ok((is_counted && path.buffered().is_some()).then(|| (Fields::default(), is_struct)))
+        Ok(is_counted.then(|| (Map { is_struct, ..Map::default() }, String::new())))
     }
 
     fn end_key(&mut self, open: &mut Self::Open) {
-        if let Some((fields, _)) = open {
-            fields.list.push((mem::take(&mut self.text), Field::Present));
+        if let Some((_, key)) = open {
+            *key = mem::take(&mut self.text);
         }
     }
 
     fn end_value(&mut self, open: &mut Self::Open) {
-        let Some((Fields { list, variant }, _)) = open else { return };
+        let Some((map, key)) = open else { return };
         // Serde writes a tag first.
-        if list.len() == 1 {
-            *variant = mem::take(&mut self.text);
-        }
-        if let Some((_, field)) = list.last_mut() {
-            *field = self.field;
-        }
+        map.tag.get_or_insert_with(|| (key.clone(), mem::take(&mut self.text)));
+        if self.is_nil { &mut map.omitted } else { &mut map.keys }.insert(mem::take(key));
     }
 
     fn skip_field(&mut self, open: &mut Self::Open, name: &'static str) {
-        if let Some((fields, _)) = open {
-            fields.list.push((name.into(), Field::Omitted));
+        if let Some((map, _)) = open {
+            map.omitted.insert(name.into());
         }
     }
 
     fn close(&mut self, open: Self::Open, path: &Path) -> Result<(), Error> {
-        if let Some((fields, is_struct)) = open {
-            self.census.count_encoded(path, fields, is_struct);
+        if let (Some((map, _)), Some(root)) = (open, path.buffered())
+            && let Some(shapes) =
+                self.census.0.get_mut(root).and_then(|at| at.get_mut(&path.depth()))
+        {
+            shapes.count(map, 1);
         }
         self.leaf(Leaf::Bool(true), path)
     }

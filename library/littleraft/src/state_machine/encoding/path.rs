@@ -42,6 +42,11 @@ impl Path {
         &self.labels
     }
 
+    #[inline]
+    pub(super) fn depth(&self) -> usize {
+        self.labels.len()
+    }
+
     /// Begins an array or a map.
     #[inline]
     pub(super) fn enter(&mut self) -> Result<(), Error> {

@@ -4,48 +4,66 @@
 use std::{io, mem};
 
 use rmp::Marker::{self, *};
-use serde::Serialize;
 use serde::de::value::{Error, SeqDeserializer};
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess,
     Visitor,
 };
+use serde::{Deserialize, Serialize};
 
-use super::buffered::{Census, Field, Fields};
+use super::buffered::{Census, FIELDS_MAX, Map};
 use super::input::Input;
 use super::path::{ELEMENT, KEY, POSITIONS, Path, locate};
 use super::walk::{EXTENSION, RAW_JSON};
-use super::write::{PACKED, SOME};
+use super::write::{Format, PACKED, SOME};
 
 pub(super) struct Reader<'a> {
     input: Input<'a>,
     path: Path,
+    /// The format beyond which the input is rejected, because other members could not decode it.
+    format: Format,
     census: Census,
+    /// Whether an enclosing map is buffered, so that all maps are counted.
+    is_counting: bool,
+    /// The name of the struct whose first field is being read.
+    struct_name: &'static str,
     /// The names of the fields or variants that the next identifier may have.
     names: &'static [&'static str],
-    /// The last key or tag that was not one of `names`, or that serde buffers.
+    /// The last key or identifier, unless it was one of `names` and is not counted.
     name: String,
-    /// Whether the value that was read last has set `name`.
-    has_name: bool,
+    /// How the type has requested `name`, if that is the value that was read last.
+    name_hint: Option<Hint>,
     /// Whether a type has accepted any kind of value, as an `untagged` enum does.
     pub(super) has_accepted_any: bool,
 }
 
 /// What a type has requested, where that matters.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Hint {
     /// Any value, which serde may buffer.
     Any,
     /// A sequence or a struct, whose first elements have these labels.
     Parts(&'static [&'static str]),
+    /// A map, which is a struct with flattened fields if its keys are identifiers.
+    Map,
     Other,
 }
 
 impl<'a> Reader<'a> {
     #[inline]
-    pub(super) fn new(input: Input<'a>, depth_max: usize) -> Self {
-        let (path, census, name) = (Path::new(depth_max), Census::default(), String::new());
-        Self { input, path, census, names: &[], name, has_name: false, has_accepted_any: false }
+    pub(super) fn new(input: Input<'a>, format: Format, depth_max: usize) -> Self {
+        Self {
+            input,
+            path: Path::new(depth_max),
+            format,
+            census: Census::default(),
+            is_counting: false,
+            struct_name: "",
+            names: &[],
+            name: String::new(),
+            name_hint: None,
+            has_accepted_any: false,
+        }
     }
 
     /// Decodes a value, and fails if `T` would ignore one of its fields.
@@ -60,14 +78,14 @@ impl<'a> Reader<'a> {
         match (self.input.peek_marker()?, hint) {
             (marker @ (FixStr(_) | Str8 | Str16 | Str32), _) => {
                 let text = str::from_utf8(self.input.contents(marker)?).map_err(Error::custom)?;
-                if matches!(hint, Hint::Any) && self.path.labels().last() == Some(&KEY) {
+                if hint == Hint::Any && self.path.labels().last() == Some(&KEY) {
                     text.clone_into(&mut self.name);
-                    self.has_name = true;
+                    self.name_hint = Some(hint);
                 }
                 visitor.visit_str(text)
             }
             (marker @ (Bin8 | Bin16 | Bin32), Hint::Parts(_)) => {
-                visitor.visit_seq(numbers(self.input.contents(marker)?))
+                numbers(self.input.contents(marker)?, visitor)
             }
             (marker @ (Bin8 | Bin16 | Bin32), _) => {
                 visitor.visit_bytes(self.input.contents(marker)?)
@@ -124,15 +142,17 @@ impl<'a> Reader<'a> {
         if let Hint::Any = hint {
             self.path.mark_buffered();
         }
-        let names = if let Hint::Parts(names) = hint { names } else { &[] };
-        let mut parts = Parts { reader: self, length, count: 0, names, fields: None };
+        let was_counting = self.is_counting;
+        let map = (was_counting && marker == FixMap(0)).then(Box::default);
+        let mut parts = Parts { reader: self, hint, length, count: 0, map };
         let value = visit(&mut parts)?;
         if parts.count < length {
             return Err(Error::invalid_length(length, &"fewer elements"));
         }
-        if let Some(fields) = parts.fields {
-            self.census.count_decoded(&self.path, *fields);
+        if let Some(map) = parts.map {
+            self.census.count_decoded(&self.path, *map);
         }
+        self.is_counting = was_counting;
         self.path.leave();
         Ok(value)
     }
@@ -151,12 +171,12 @@ impl<'a> Reader<'a> {
         }
         let bytes = self.input.take(length)?;
         if let Some(packed) = bytes.strip_prefix(PACKED) {
-            return visitor.visit_seq(numbers(packed));
+            return numbers(packed, visitor);
         }
         // An application's extension is a pair of its type and its bytes.
         let header = [FixArray(2).to_u8(), I8.to_u8(), bytes[0], Bin32.to_u8()];
         let pair = [&header, &(length as u32 - 1).to_be_bytes(), &bytes[1..]].concat();
-        visitor.visit_newtype_struct(&mut Reader::new(Input::new(&pair, None), 1))
+        visitor.visit_newtype_struct(&mut Reader::new(Input::new(&pair, None), self.format, 1))
     }
 
     /// Consumes the next value if it is nil, or `marker`.
@@ -180,8 +200,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn numbers(bytes: &[u8]) -> impl for<'de> SeqAccess<'de, Error = Error> {
-    SeqDeserializer::new(bytes.iter().copied())
+fn numbers<'de, V: Visitor<'de>>(bytes: &[u8], visitor: V) -> Result<V::Value, Error> {
+    SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
 }
 
 macro_rules! forward {
@@ -209,19 +229,19 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         deserialize_i128() => self.wide(visitor, |visitor, bits| visitor.visit_i128(bits as i128));
         deserialize_u128() => self.wide(visitor, V::visit_u128);
         deserialize_char() deserialize_str() deserialize_string() deserialize_bytes()
-        deserialize_byte_buf() deserialize_unit() deserialize_map() =>
-            self.value(Hint::Other, visitor);
+        deserialize_byte_buf() deserialize_unit() => self.value(Hint::Other, visitor);
+        deserialize_map() => self.value(Hint::Map, visitor);
         deserialize_seq() => self.value(Hint::Parts(&[]), visitor);
         deserialize_tuple(_: usize) deserialize_tuple_struct(_: &str, _: usize) =>
             self.value(Hint::Parts(POSITIONS), visitor);
-        deserialize_struct(_: &str, fields: &'static [&'static str]) =>
-            self.value(Hint::Parts(fields), visitor);
-    }
-
-    #[inline]
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.has_accepted_any = true;
-        self.value(Hint::Any, visitor)
+        deserialize_struct(name: &'static str, fields: &'static [&'static str]) => {
+            self.struct_name = name;
+            self.value(Hint::Parts(fields), visitor)
+        };
+        deserialize_any() => {
+            self.has_accepted_any = true;
+            self.value(Hint::Any, visitor)
+        };
     }
 
     #[inline]
@@ -294,16 +314,22 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
             None => str::from_utf8(bytes).map_err(Error::custom)?,
         };
         self.path.set(expected.unwrap_or(&ELEMENT));
-        self.has_name = expected.is_none() || self.path.buffered().is_some();
         self.name.clear();
-        if self.has_name {
+        if expected.is_none() || self.is_counting {
             self.name.push_str(name);
+            self.name_hint = Some(Hint::Other);
         }
         visitor.visit_str(name)
     }
 
-    /// A derived `Deserialize` skips the value of an unknown field with this method.
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
+    /// A derived `Deserialize` skips an unknown field with this method, and the `tag` of a struct.
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if let marker @ (FixStr(1..) | Str8) = self.input.peek_marker()?
+            && self.input.contents(marker)? == self.struct_name.as_bytes()
+        {
+            self.format.require_0_5("a struct with a `tag`").map_err(Error::custom)?;
+            return visitor.visit_unit();
+        }
         let label = self.path.labels().last().filter(|_| self.name.is_empty());
         Err(Error::custom(format_args!("unknown field `{}`", label.unwrap_or(&&*self.name))))
     }
@@ -312,14 +338,19 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
 /// The contents of an array or a map.
 struct Parts<'r, 'a> {
     reader: &'r mut Reader<'a>,
+    hint: Hint,
     length: usize,
     count: usize,
-    names: &'static [&'static str],
-    /// The keys that were read so far, if serde buffers this map.
-    fields: Option<Box<Fields>>,
+    /// The keys that were read so far, if this map is counted.
+    map: Option<Box<Map>>,
 }
 
 impl Parts<'_, '_> {
+    #[inline]
+    fn names(&self) -> &'static [&'static str] {
+        if let Hint::Parts(names) = self.hint { names } else { &[] }
+    }
+
     #[inline(always)]
     fn next<'de, S: DeserializeSeed<'de>>(
         &mut self,
@@ -335,20 +366,23 @@ impl Parts<'_, '_> {
         seed.deserialize(&mut *self.reader).map(Some)
     }
 
-    /// Records the key of a buffered map, whose value is next.
+    /// Decodes the value of a buffered map, and counts its key.
     #[cold]
-    fn add_field(&mut self) -> Result<(), Error> {
-        let Reader { input, path, name, .. } = &mut *self.reader;
-        path.mark_buffered();
-        let field = match input.peek_marker()? {
-            Null => Field::Omitted,
-            False | FixPos(0) | FixStr(0) | FixArray(0) | FixMap(0) => Field::Empty,
-            _ => Field::Present,
-        };
-        if Fields::is_counted(self.length) {
-            self.fields.get_or_insert_default().list.push((name.clone(), field));
+    fn counted_value<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        let reader = &mut *self.reader;
+        reader.is_counting = true;
+        reader.path.mark_buffered();
+        let (key, is_nil) = (reader.name.clone(), reader.input.peek_marker()? == Null);
+        let value = seed.deserialize(&mut *reader)?;
+        if self.length <= FIELDS_MAX {
+            let map = self.map.get_or_insert_default();
+            // A value that is an identifier is the variant of an enum with a `tag`.
+            if reader.name_hint.is_some() {
+                map.tag = Some((key.clone(), reader.name.clone()));
+            }
+            map.keys.extend((!is_nil).then_some(key));
         }
-        Ok(())
+        Ok(value)
     }
 }
 
@@ -360,7 +394,7 @@ impl<'de> SeqAccess<'de> for Parts<'_, '_> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        self.next(self.names.get(self.count).unwrap_or(&ELEMENT), seed)
+        self.next(self.names().get(self.count).unwrap_or(&ELEMENT), seed)
     }
 
     #[inline]
@@ -377,24 +411,24 @@ impl<'de> MapAccess<'de> for Parts<'_, '_> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        (self.reader.names, self.reader.has_name) = (self.names, false);
+        (self.reader.names, self.reader.name_hint) = (self.names(), None);
+        if self.count > 0 {
+            self.reader.struct_name = "";
+        }
         self.next(KEY, seed)
     }
 
     #[inline]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        if mem::take(&mut self.reader.has_name) {
-            self.add_field()?;
-        }
-        if self.names.is_empty() {
+        if self.names().is_empty() {
             self.reader.path.set(ELEMENT);
         }
-        let value = seed.deserialize(&mut *self.reader)?;
-        // A value that is an identifier is the tag of an enum.
-        if let (Some(fields), true) = (&mut self.fields, self.reader.has_name) {
-            fields.variant.clone_from(&self.reader.name);
+        match self.reader.name_hint.take() {
+            Some(key) if key == Hint::Any || self.hint == Hint::Map || self.reader.is_counting => {
+                self.counted_value(seed)
+            }
+            _ => seed.deserialize(&mut *self.reader),
         }
-        Ok(value)
     }
 
     #[inline]
@@ -424,21 +458,17 @@ impl<'de> de::EnumAccess<'de> for Variant<'_, '_> {
     #[inline]
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
         let name = seed.deserialize(&mut *self.reader)?;
-        self.reader.has_name = false;
+        self.reader.name_hint = None;
         Ok((name, self))
     }
 }
 
-/// A unit variant is equal to a variant without fields, so that it can gain an optional one.
 impl<'de> de::VariantAccess<'de> for Variant<'_, '_> {
     type Error = Error;
 
     #[inline]
     fn unit_variant(self) -> Result<(), Error> {
-        if self.has_data && !self.reader.skip_nil_or(FixMap(0))? {
-            return Err(Error::custom("a unit variant has unknown data"));
-        }
-        Ok(())
+        if self.has_data { <()>::deserialize(self.reader) } else { Ok(()) }
     }
 
     #[inline]
@@ -457,15 +487,6 @@ impl<'de> de::VariantAccess<'de> for Variant<'_, '_> {
         names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        if self.has_data {
-            return self.reader.deserialize_struct("", names, visitor);
-        }
-        visitor.visit_map(&mut Parts {
-            reader: self.reader,
-            length: 0,
-            count: 0,
-            names,
-            fields: None,
-        })
+        self.data()?.deserialize_struct("", names, visitor)
     }
 }

@@ -22,13 +22,14 @@ const ROUND_TRIP_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug)]
 pub struct SerdeSnapshot<M> {
     form: Form<M>,
+    format: Format,
     needs_verification: bool,
 }
 
 #[derive(Debug)]
 enum Form<M> {
     Encoded(Chunks),
-    Copy(M, Format),
+    Copy(M),
     /// A failed verification has consumed the encoding.
     Failed,
 }
@@ -38,23 +39,23 @@ impl<M: Serialize> SerdeSnapshot<M> {
     pub(crate) fn encode(state: &M, format: Format, needs_verification: bool) -> io::Result<Self> {
         let mut chunks = Chunks::default();
         encode(state, format, &mut chunks)?;
-        Ok(Self { form: Form::Encoded(chunks), needs_verification })
+        Ok(Self { form: Form::Encoded(chunks), format, needs_verification })
     }
 
     /// Returns a snapshot that encodes `copy` when it is written.
     pub(crate) fn from_copy(copy: M, format: Format, needs_verification: bool) -> Self {
-        Self { form: Form::Copy(copy, format), needs_verification }
+        Self { form: Form::Copy(copy), format, needs_verification }
     }
 }
 
 impl<M: Serialize + DeserializeOwned + Send + 'static> Snapshot for SerdeSnapshot<M> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         match &mut self.form {
-            Form::Copy(state, format) if !self.needs_verification => encode(state, *format, out),
+            Form::Copy(state) if !self.needs_verification => encode(state, self.format, out),
             Form::Encoded(chunks) if !self.needs_verification => chunks.write_to(out),
-            Form::Copy(state, format) => {
+            Form::Copy(state) => {
                 let mut chunks = Chunks::default();
-                encode(state, *format, &mut WhileWritable::new(&mut chunks, out))?;
+                encode(state, self.format, &mut WhileWritable::new(&mut chunks, out))?;
                 // Drop the copy before the verification creates another one.
                 self.form = Form::Encoded(chunks);
                 self.write_to(out)
@@ -64,8 +65,8 @@ impl<M: Serialize + DeserializeOwned + Send + 'static> Snapshot for SerdeSnapsho
                 // The encoding is freed as it is decoded, so any further call encodes the result.
                 let chunks = mem::take(chunks);
                 self.form = Form::Failed;
-                let copy = verify(&mut WhileWritable::new(chunks, out))?;
-                *self = Self::from_copy(copy, Format::V0_5, false);
+                let copy = verify(&mut WhileWritable::new(chunks, out), self.format)?;
+                *self = Self::from_copy(copy, self.format, false);
                 Ok(())
             }
             Form::Failed => Err(io::Error::other("the snapshot has failed its verification")),
@@ -78,8 +79,11 @@ fn encode(state: &impl Serialize, format: Format, out: &mut dyn Write) -> io::Re
     out.write_all(&rest)
 }
 
-pub(crate) fn decode<M: Serialize + DeserializeOwned>(input: &mut dyn Read) -> io::Result<M> {
-    on_state_stack(|| Reader::new(Input::new(&[], Some(input)), STATE_DEPTH_MAX).read())
+pub(crate) fn decode<M: Serialize + DeserializeOwned>(
+    input: &mut dyn Read,
+    format: Format,
+) -> io::Result<M> {
+    on_state_stack(|| Reader::new(Input::new(&[], Some(input)), format, STATE_DEPTH_MAX).read())
 }
 
 /// Returns whether the state has another hash once it has been encoded and decoded. A hash table
@@ -91,7 +95,7 @@ pub(crate) fn changes_hash<M: Serialize + DeserializeOwned>(state: &M) -> bool {
         let mut chunks = Chunks::default();
         let encoded = encode(state, Format::V0_5, &mut chunks);
         total_bytes += chunks.len();
-        match encoded.and_then(|()| decode::<M>(&mut chunks)) {
+        match encoded.and_then(|()| decode::<M>(&mut chunks, Format::V0_5)) {
             Ok(copy) if ordered_hash(&copy) != hash => return true,
             Ok(_) if total_bytes < ROUND_TRIP_BYTES_MAX => {}
             _ => break,
@@ -102,8 +106,8 @@ pub(crate) fn changes_hash<M: Serialize + DeserializeOwned>(state: &M) -> bool {
 
 /// Checks that a snapshot can be decoded, because the log is compacted once it is saved. If the
 /// check fails, no checksum is written and the snapshot is discarded.
-fn verify<M: Serialize + DeserializeOwned>(input: &mut dyn Read) -> io::Result<M> {
-    decode(input).map_err(|error| {
+fn verify<M: Serialize + DeserializeOwned>(input: &mut dyn Read, format: Format) -> io::Result<M> {
+    decode(input, format).map_err(|error| {
         io::Error::other(format!("the serialized state cannot be decoded: {error}"))
     })
 }
@@ -160,7 +164,7 @@ mod tests {
         for _ in 0..2 {
             let mut bytes = Vec::new();
             snapshot.write_to(&mut bytes).unwrap();
-            assert_eq!(decode::<Vec<u8>>(&mut &bytes[..]).unwrap(), [1, 2]);
+            assert_eq!(decode::<Vec<u8>>(&mut &bytes[..], Format::V0_5).unwrap(), [1, 2]);
         }
     }
 

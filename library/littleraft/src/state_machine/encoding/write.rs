@@ -32,7 +32,7 @@ const INITIAL_CAPACITY: usize = 256;
 pub enum Format {
     /// What 0.4.0 can decode.
     V0_4,
-    /// Adds nil inside `Some`, `RawValue` and deep states. All other values have the same bytes.
+    /// Adds nil inside `Some`, `RawValue`, a `tag` on a struct, and deep states.
     V0_5,
     /// Also copies a `Vec<u8>`, instead of encoding each number.
     Packed,
@@ -42,6 +42,13 @@ impl Format {
     /// Returns the format of a cluster's states and responses.
     pub(crate) fn of(membership: &Membership) -> Self {
         if membership.min_release >= Some((0, 5)) { Self::V0_5 } else { Self::V0_4 }
+    }
+
+    pub(super) fn require_0_5(self, value: &str) -> io::Result<()> {
+        if self == Self::V0_4 {
+            return Err(io::Error::other(format!("{value} {UPGRADE_HINT}")));
+        }
+        Ok(())
     }
 }
 
@@ -87,17 +94,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn require_0_5(&self, value: &str) -> io::Result<()> {
-        if self.format == Format::V0_4 {
-            return Err(io::Error::other(format!("{value} {UPGRADE_HINT}")));
-        }
-        Ok(())
-    }
-
     /// Writes an extension for each `Some`, which contains the next one or nil.
     fn nil(&mut self, somes: u8) -> io::Result<()> {
         for inner in (0..somes).rev() {
-            self.require_0_5("`Some(None)`, `Some(())` or a JSON `null` in an `Option`")?;
+            self.format.require_0_5("`Some(None)`, `Some(())` or a JSON `null` in an `Option`")?;
             let length = SOME.len() as u8 + inner * (2 + SOME.len() as u8);
             self.buffer.extend([Marker::Ext8.to_u8(), length].iter().chain(SOME));
         }
@@ -174,10 +174,10 @@ impl Sink for Writer<'_> {
         length: Option<usize>,
         path: &mut Path,
     ) -> Result<Self::Open, Error> {
-        if path.labels().len() > DEPTH_MAX_0_4 {
-            self.require_0_5("a state with more than 256 levels").map_err(Error::custom)?;
+        if path.depth() > DEPTH_MAX_0_4 {
+            self.format.require_0_5("a state with more than 256 levels").map_err(Error::custom)?;
         } else if group == Group::RawJson {
-            self.require_0_5("a `RawValue`").map_err(Error::custom)?;
+            self.format.require_0_5("a `RawValue`").map_err(Error::custom)?;
         }
         let Some(length) = length else {
             self.unfinished += 1;

@@ -311,6 +311,52 @@ fn fields_that_are_now_skipped_are_accepted() {
 }
 
 #[test]
+fn default_that_is_now_skipped_is_accepted() {
+    #[derive(Serialize, Deserialize)]
+    struct Skipping {
+        #[serde(skip_serializing_if = "is_three")]
+        retries: u8,
+    }
+    fn is_three(retries: &u8) -> bool {
+        *retries == 3
+    }
+    assert_decodes::<Tagged<Skipping>>(Tagged::Only(json!({"retries": 3})));
+}
+
+#[test]
+fn retired_field_of_an_adjacently_tagged_variant_is_accepted() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "a", content = "b")]
+    enum Command {
+        Pay {
+            amount: u64,
+            #[serde(default, skip_serializing, rename = "fee")]
+            _fee: u64,
+        },
+    }
+    assert_decodes::<Command>(json!({"a": "Pay", "b": NEW}));
+}
+
+#[test]
+fn text_that_equals_a_variant_is_no_tag() {
+    #[derive(Serialize, Deserialize)]
+    struct Rule {
+        #[serde(flatten)]
+        base: Old,
+        action: Tagged<Old>,
+        owner: Plain<String>,
+        labels: HashMap<String, String>,
+    }
+    let rule = |name: &str| Rule {
+        base: Old { amount: 1 },
+        action: Tagged::Only(Old { amount: 1 }),
+        owner: Plain { inner: name.into() },
+        labels: HashMap::new(),
+    };
+    assert_decodes::<Vec<Rule>>(vec![rule("ann"), rule("Only")]);
+}
+
+#[test]
 fn types_that_keep_any_field_are_accepted() {
     #[derive(Serialize, Deserialize)]
     struct CatchAll {

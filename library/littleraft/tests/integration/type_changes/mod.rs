@@ -52,15 +52,9 @@ const CHANGES: &[Change] = &[
         culprits: &["bonus"],
     },
     Change {
-        name: "Add an optional field",
+        name: "Add a field to a unit variant",
         old: Old::Unit,
         new: New::Unit { bonus: None },
-        culprits: &[],
-    },
-    Change {
-        name: "Add an optional field, and use it",
-        old: Old::Unit,
-        new: New::Unit { bonus: Some(7) },
         culprits: &["Unit"],
     },
     Change {

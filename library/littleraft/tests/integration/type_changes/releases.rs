@@ -109,7 +109,6 @@ impl Release for New {
             Self::AddRequiredField { bonus } | Self::KeepWireNames { bonus } => bonus,
             Self::AddField { bonus }
             | Self::AddWrittenField { bonus }
-            | Self::Unit { bonus }
             | Self::RenameField { bonus }
             | Self::AliasField { bonus } => bonus.unwrap_or(1),
             Self::ReorderFields { gross, fee } => gross - fee,
