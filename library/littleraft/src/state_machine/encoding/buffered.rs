@@ -6,11 +6,12 @@
 //! dropped if a shape has become rarer, and a struct with a part of its keys more frequent.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::{io, mem};
+use std::io;
 
 use serde::Serialize;
 use serde::de::value::Error;
 
+use super::hash::{hash_bytes, mix};
 use super::path::{Path, locate};
 use super::walk::{Group, Leaf, Sink, walk};
 
@@ -28,20 +29,17 @@ pub(super) struct Census(BTreeMap<Vec<&'static str>, BTreeMap<usize, Shapes>>);
 
 #[derive(Default)]
 struct Shapes {
-    /// The key whose value is the variant, if these maps are enums with a `tag`.
-    tag: Option<String>,
-    counts: BTreeMap<Shape, Count>,
-}
-
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Shape {
-    variant: Option<String>,
-    /// The keys whose values are not nil. Dropping one of the others loses nothing.
-    keys: BTreeSet<String>,
+    /// The hash of the key whose value is the variant, if these maps are enums with a `tag`.
+    tag: Option<u64>,
+    /// The shapes by the hash of their variant and their keys.
+    by_hash: BTreeMap<u64, Shape>,
 }
 
 #[derive(Default)]
-struct Count {
+struct Shape {
+    variant: u64,
+    /// The keys whose values are not nil. Dropping one of the others loses nothing.
+    keys: BTreeSet<String>,
     /// How much more often the shape is encoded than it was decoded.
     surplus: i64,
     is_struct: bool,
@@ -52,24 +50,37 @@ struct Count {
 /// A map that is being counted.
 #[derive(Default)]
 pub(super) struct Map {
-    pub(super) keys: BTreeSet<String>,
-    /// The key and the value that may be a tag.
-    pub(super) tag: Option<(String, String)>,
-    omitted: BTreeSet<String>,
+    /// The keys of its shape, each followed by a zero, and the sum of their hashes.
+    keys: String,
+    hash: u64,
+    /// The hashes of the key and the value that may be a tag.
+    pub(super) tag: Option<(u64, u64)>,
+    omitted: String,
     is_struct: bool,
 }
 
-impl Census {
-    pub(super) fn count_decoded(&mut self, path: &Path, map: Map) {
-        let Some(root) = path.buffered() else { return };
-        if self.0.len() < PATHS_MAX || self.0.contains_key(root) {
-            let shapes = self.0.entry(root.to_vec()).or_default().entry(path.depth()).or_default();
-            // Deeper maps can have different types, which the output cannot distinguish.
-            if shapes.counts.is_empty() && path.depth() == root.len() + 1 {
-                shapes.tag = map.tag.clone().map(|(key, _)| key);
-            }
-            shapes.count(map, -1);
+impl Map {
+    pub(super) fn add(&mut self, key: &str, is_nil: bool) {
+        let keys = if is_nil { &mut self.omitted } else { &mut self.keys };
+        keys.reserve(64);
+        keys.extend([key, "\0"]);
+        if !is_nil {
+            self.hash = self.hash.wrapping_add(hash_bytes(key.as_bytes()));
         }
+    }
+}
+
+impl Census {
+    pub(super) fn count_decoded(&mut self, path: &Path, map: &Map) {
+        let Some(root) = path.buffered() else { return };
+        if !self.0.contains_key(root) && self.0.len() < PATHS_MAX {
+            self.0.insert(root.to_vec(), BTreeMap::new());
+        }
+        let Some(depths) = self.0.get_mut(root) else { return };
+        // Deeper maps can have different types, which the output cannot distinguish.
+        let tag = map.tag.filter(|_| path.depth() == root.len() + 1).map(|(key, _)| key);
+        let new = || Shapes { tag, by_hash: BTreeMap::new() };
+        depths.entry(path.depth()).or_insert_with(new).count(map, -1);
     }
 
     /// Fails if `value` has dropped a field that was decoded.
@@ -94,28 +105,35 @@ impl Census {
 }
 
 impl Shapes {
-    fn count(&mut self, Map { keys, tag, omitted, is_struct }: Map, change: i64) {
-        let variant = tag.filter(|(key, _)| Some(key) == self.tag.as_ref()).map(|(_, name)| name);
-        if keys.len() <= FIELDS_MAX && self.counts.len() < SHAPES_MAX {
-            let count = self.counts.entry(Shape { variant, keys }).or_default();
-            count.surplus += change;
-            count.is_struct |= is_struct;
-            count.omitted.extend(omitted);
+    fn count(&mut self, map: &Map, change: i64) {
+        if self.by_hash.len() == SHAPES_MAX || map.keys.matches('\0').nth(FIELDS_MAX).is_some() {
+            return;
+        }
+        let variant = map.tag.filter(|(key, _)| Some(*key) == self.tag).map_or(0, |(_, name)| name);
+        let shape = self.by_hash.entry(mix(variant, map.hash)).or_insert_with(|| {
+            let keys = map.keys.split_terminator('\0').map(String::from).collect();
+            Shape { variant, keys, ..Shape::default() }
+        });
+        shape.surplus += change;
+        if map.is_struct {
+            shape.is_struct = true;
+            shape.omitted.extend(map.omitted.split_terminator('\0').map(String::from));
         }
     }
 
     fn dropped_field(&self) -> Option<&String> {
-        let inputs = self.counts.iter().filter(|(_, count)| count.surplus < 0);
-        let mut inputs = inputs.take_while(|_| self.counts.len() < SHAPES_MAX);
-        inputs.find_map(|(input, _)| {
+        if self.by_hash.len() == SHAPES_MAX {
+            return None;
+        }
+        self.by_hash.values().filter(|input| input.surplus < 0).find_map(|input| {
             let mut dropped = None;
-            for (output, count) in &self.counts {
-                if count.surplus <= 0 || !count.is_struct || output.variant != input.variant {
+            for output in self.by_hash.values() {
+                if output.surplus <= 0 || !output.is_struct || output.variant != input.variant {
                     continue;
                 }
                 // The input is explained if a struct has kept or renamed all its keys.
                 let mut missing = input.keys.difference(&output.keys);
-                let name = missing.find(|name| !count.omitted.contains(*name))?;
+                let name = missing.find(|name| !output.omitted.contains(*name))?;
                 if output.keys.len() == input.keys.len() {
                     return None;
                 } else if output.keys.is_subset(&input.keys) {
@@ -167,20 +185,21 @@ impl Sink for Recount<'_> {
 
     fn end_key(&mut self, open: &mut Self::Open) {
         if let Some((_, key)) = open {
-            *key = mem::take(&mut self.text);
+            key.clone_from(&self.text);
         }
     }
 
     fn end_value(&mut self, open: &mut Self::Open) {
         let Some((map, key)) = open else { return };
         // Serde writes a tag first.
-        map.tag.get_or_insert_with(|| (key.clone(), mem::take(&mut self.text)));
-        if self.is_nil { &mut map.omitted } else { &mut map.keys }.insert(mem::take(key));
+        map.tag
+            .get_or_insert_with(|| (hash_bytes(key.as_bytes()), hash_bytes(self.text.as_bytes())));
+        map.add(key, self.is_nil);
     }
 
     fn skip_field(&mut self, open: &mut Self::Open, name: &'static str) {
         if let Some((map, _)) = open {
-            map.omitted.insert(name.into());
+            map.add(name, true);
         }
     }
 
@@ -189,7 +208,7 @@ impl Sink for Recount<'_> {
             && let Some(shapes) =
                 self.census.0.get_mut(root).and_then(|at| at.get_mut(&path.depth()))
         {
-            shapes.count(map, 1);
+            shapes.count(&map, 1);
         }
         self.leaf(Leaf::Bool(true), path)
     }

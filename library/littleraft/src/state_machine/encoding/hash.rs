@@ -42,7 +42,7 @@ pub(crate) fn mix(first: u64, second: u64) -> u64 {
 }
 
 #[inline]
-fn hash_bytes(bytes: &[u8]) -> u64 {
+pub(super) fn hash_bytes(bytes: &[u8]) -> u64 {
     let (blocks, rest) = bytes.as_chunks();
     let mut last = [0; 16];
     last[..rest.len()].copy_from_slice(rest);
@@ -125,8 +125,15 @@ impl Sink for Hasher {
     }
 
     #[inline]
-    fn pack(&mut self, _: impl Iterator<Item = u8>) -> bool {
-        self.subject == Subject::Kinds
+    fn packs(&self, _: usize) -> bool {
+        self.subject != Subject::Response
+    }
+
+    #[inline]
+    fn pack(&mut self, bytes: impl Iterator<Item = u8>) {
+        if self.subject == Subject::State {
+            self.hash = mix(self.hash, hash_bytes(&Vec::from_iter(bytes)).rotate_left(1));
+        }
     }
 }
 

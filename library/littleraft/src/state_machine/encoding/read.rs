@@ -4,7 +4,7 @@
 use std::{io, mem};
 
 use rmp::Marker::{self, *};
-use serde::de::value::{Error, SeqDeserializer};
+use serde::de::value::{Error, U8Deserializer};
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess,
     Visitor,
@@ -12,6 +12,7 @@ use serde::de::{
 use serde::{Deserialize, Serialize};
 
 use super::buffered::{Census, FIELDS_MAX, Map};
+use super::hash::hash_bytes;
 use super::input::Input;
 use super::path::{ELEMENT, KEY, POSITIONS, Path, locate};
 use super::walk::{EXTENSION, RAW_JSON};
@@ -150,7 +151,7 @@ impl<'a> Reader<'a> {
             return Err(Error::invalid_length(length, &"fewer elements"));
         }
         if let Some(map) = parts.map {
-            self.census.count_decoded(&self.path, *map);
+            self.census.count_decoded(&self.path, &map);
         }
         self.is_counting = was_counting;
         self.path.leave();
@@ -200,8 +201,31 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn numbers<'de, V: Visitor<'de>>(bytes: &[u8], visitor: V) -> Result<V::Value, Error> {
-    SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
+/// Passes bytes to a sequence of numbers. Serde's own adapter is not inlined, and is slower.
+fn numbers<'de, V: Visitor<'de>>(mut bytes: &[u8], visitor: V) -> Result<V::Value, Error> {
+    let length = bytes.len();
+    let value = visitor.visit_seq(Numbers(&mut bytes))?;
+    if bytes.is_empty() { Ok(value) } else { Err(Error::invalid_length(length, &"fewer elements")) }
+}
+
+struct Numbers<'r, 'a>(&'r mut &'a [u8]);
+
+impl<'de> SeqAccess<'de> for Numbers<'_, '_> {
+    type Error = Error;
+
+    #[inline(always)]
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        let Some(byte) = self.0.split_off_first() else { return Ok(None) };
+        seed.deserialize(U8Deserializer::new(*byte)).map(Some)
+    }
+
+    #[inline]
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.0.len())
+    }
 }
 
 macro_rules! forward {
@@ -367,20 +391,21 @@ impl Parts<'_, '_> {
     }
 
     /// Decodes the value of a buffered map, and counts its key.
-    #[cold]
+    #[inline(never)]
     fn counted_value<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         let reader = &mut *self.reader;
         reader.is_counting = true;
         reader.path.mark_buffered();
-        let (key, is_nil) = (reader.name.clone(), reader.input.peek_marker()? == Null);
+        if self.length > FIELDS_MAX {
+            return seed.deserialize(reader);
+        }
+        let map = self.map.get_or_insert_default();
+        map.add(&reader.name, reader.input.peek_marker()? == Null);
+        let key = hash_bytes(reader.name.as_bytes());
         let value = seed.deserialize(&mut *reader)?;
-        if self.length <= FIELDS_MAX {
-            let map = self.map.get_or_insert_default();
-            // A value that is an identifier is the variant of an enum with a `tag`.
-            if reader.name_hint.is_some() {
-                map.tag = Some((key.clone(), reader.name.clone()));
-            }
-            map.keys.extend((!is_nil).then_some(key));
+        // A value that is an identifier is the variant of an enum with a `tag`.
+        if reader.name_hint.is_some() {
+            map.tag = Some((key, hash_bytes(reader.name.as_bytes())));
         }
         Ok(value)
     }

@@ -6,7 +6,8 @@
 //! `SocketAddr` would not round-trip.
 
 use std::any::type_name;
-use std::{io, mem};
+use std::io;
+use std::mem::{self, ManuallyDrop};
 
 use serde::de::value::Error;
 use serde::ser::{self, Serialize, SerializeMap};
@@ -70,16 +71,17 @@ pub(super) trait Sink {
     fn close(&mut self, _: Self::Open, _: &Path) -> Result<(), Error> {
         Ok(())
     }
-    /// Takes a `Vec<u8>` as a whole and returns `true`, or else receives it as a group.
-    fn pack(&mut self, _bytes: impl Iterator<Item = u8>) -> bool {
+    /// Returns whether a `Vec<u8>` of this length goes to [`pack`](Self::pack) as a whole.
+    fn packs(&self, _length: usize) -> bool {
         false
     }
+    fn pack(&mut self, _: impl Iterator<Item = u8>) {}
 }
 
 /// Passes `value` to `sink`, and returns the sink.
 #[inline]
 pub(super) fn walk<S: Sink>(value: &impl Serialize, sink: S, depth_max: usize) -> io::Result<S> {
-    let mut walker = Walker { sink, path: Path::new(depth_max), somes: 0, is_extension: false };
+    let mut walker = Walker::new(sink, depth_max);
     value.serialize(&mut walker).map_err(|error| locate(walker.path.labels(), error))?;
     Ok(walker.sink)
 }
@@ -93,6 +95,11 @@ struct Walker<S> {
 }
 
 impl<S: Sink> Walker<S> {
+    #[inline]
+    fn new(sink: S, depth_max: usize) -> Self {
+        Self { sink, path: Path::new(depth_max), somes: 0, is_extension: false }
+    }
+
     #[inline]
     fn begin(&mut self, label: &'static str) {
         self.somes = 0;
@@ -136,7 +143,9 @@ macro_rules! is_one_of {
 /// Returns the value of an element of a `Vec<u8>`, whose type the compiler does not know.
 #[inline]
 fn to_byte(element: impl Serialize) -> u8 {
-    walk(&element, 0, 0).unwrap_or(0)
+    // The path stays empty, and its destructor would prevent a vectorized copy.
+    let mut walker = ManuallyDrop::new(Walker::new(0, 0));
+    element.serialize(&mut *walker).map_or(0, |()| walker.sink)
 }
 
 impl Sink for u8 {
@@ -251,7 +260,8 @@ impl<'a, S: Sink> ser::Serializer for &'a mut Walker<S> {
         if is_one_of!(C, "&alloc::vec::Vec<u8>", "&[u8]") {
             self.path.enter()?;
             self.path.leave();
-            if self.sink.pack(items.by_ref().map(to_byte)) {
+            if self.sink.packs(exact_length(&items).unwrap_or(0)) {
+                self.sink.pack(items.map(to_byte));
                 return Ok(());
             }
         }
@@ -283,7 +293,7 @@ impl<'a, S: Sink> ser::Serializer for &'a mut Walker<S> {
     }
 }
 
-pub(super) fn exact_length(items: &impl Iterator) -> Option<usize> {
+fn exact_length(items: &impl Iterator) -> Option<usize> {
     let (min, max) = items.size_hint();
     max.filter(|max| *max == min)
 }

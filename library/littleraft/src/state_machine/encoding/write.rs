@@ -1,6 +1,7 @@
 //! Writes MessagePack. Our two extensions are described in `docs/reference/stability.md`.
 
 use std::io::{self, Write};
+use std::ops::Range;
 
 use littleraft_core::Membership;
 use rmp::decode::{read_bin_len, read_int};
@@ -11,7 +12,7 @@ use serde::de::value::Error;
 
 use super::depth::DEPTH_MAX_0_4;
 use super::path::Path;
-use super::walk::{Group, Leaf, Sink, exact_length, walk};
+use super::walk::{Group, Leaf, Sink, walk};
 
 /// The type of our extensions, followed by a name that distinguishes them from an application's.
 pub(super) const SOME: &[u8; 5] = b"RSome";
@@ -20,8 +21,8 @@ pub(super) const PACKED: &[u8; 5] = b"RVec8";
 pub(crate) const UPGRADE_HINT: &str = "needs Little Raft 0.5 on all members; upgrade them, and \
     then call `finish_upgrade` or run `littleraft-admin finish-upgrade`";
 
-/// The length below which packing a `Vec<u8>` gains nothing.
-const PACKED_BYTES_MIN: u32 = 32;
+/// The lengths at which packing a `Vec<u8>` is worthwhile and possible.
+const PACKED_BYTES: Range<usize> = 28..1 << 31;
 /// The size at which the buffer is passed to the output.
 const BUFFER_BYTES: usize = 64 << 10;
 /// The capacity with which a small command or response needs only one allocation.
@@ -199,14 +200,16 @@ impl Sink for Writer<'_> {
     }
 
     #[inline]
-    fn pack(&mut self, bytes: impl Iterator<Item = u8>) -> bool {
-        let length = exact_length(&bytes).and_then(|length| to_u32(length + PACKED.len() - 1).ok());
-        let (Format::Packed, Some(length @ PACKED_BYTES_MIN..)) = (self.format, length) else {
-            return false;
-        };
+    fn packs(&self, length: usize) -> bool {
+        self.format == Format::Packed && PACKED_BYTES.contains(&length)
+    }
+
+    #[inline]
+    fn pack(&mut self, bytes: impl Iterator<Item = u8>) {
+        // The length does not include the type.
+        let length = (PACKED.len() - 1 + bytes.size_hint().0) as u32;
         self.buffer.push(Marker::Ext32.to_u8());
         self.buffer.extend(length.to_be_bytes().iter().chain(PACKED));
         self.buffer.extend(bytes);
-        true
     }
 }
