@@ -16,13 +16,13 @@ jobs:
       pages: write
       id-token: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: testing/docs/build-book
         env:
           MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
       - run: playground/run build
       - run: cp -R target/playground target/book/playground
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/book
-      - uses: actions/deploy-pages@v4
+      - uses: actions/deploy-pages@v5

@@ -20,16 +20,16 @@ jobs:
       options: --privileged --init
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # `.ci/check-semver` needs the commit of the last release, and all later ones.
           fetch-depth: 0
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with:
           go-version: stable
           cache: false
-      - uses: actions/setup-python@v5
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-python@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: git config --global --add safe.directory "$PWD"
@@ -43,7 +43,7 @@ jobs:
       # This job uses the runner's stable Rust, whose new lints must not fail it.
       RUSTFLAGS: --cap-lints=warn
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: cargo test --workspace
       - run: cargo test --workspace --test machines --test seeds --test testing
       - run: server/run-tests
@@ -58,6 +58,6 @@ jobs:
     steps:
       # Tests compare their output with files in the repository, so keep the line endings.
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: cargo test --workspace --exclude littleraft-benches --exclude littleraft-demo --exclude littleraft-docs
       - run: cargo test -p littleraft-sim -p littleraft-examples --test machines --test seeds --test testing
