@@ -205,6 +205,7 @@ impl RequestVote {
             kind: self.kind,
             vote_granted,
             time: None,
+            timer_wait: None,
         })
     }
 }

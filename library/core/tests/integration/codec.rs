@@ -229,6 +229,7 @@ impl Generator {
             sent: Instant::from_nanos(self.number()),
             round_trip: Duration::from_nanos(self.number()),
             latency: self.maybe(Self::number),
+            timer_wait: self.maybe(Self::number),
         })
     }
 
@@ -274,6 +275,7 @@ impl Generator {
                 vote_granted: self.flag(),
                 sent_at: Instant::from_nanos(self.number()),
                 time: None,
+                timer_wait: self.maybe(Self::number),
             }),
             2 => Body::AppendEntries(AppendEntries {
                 header: self.header(),

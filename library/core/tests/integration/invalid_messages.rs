@@ -101,6 +101,7 @@ impl TestReplica {
                         vote_granted: true,
                         sent_at: Instant::ZERO,
                         time: None,
+                        timer_wait: None,
                     };
                     replica.receive(2, request.term, Body::RequestVoteReply(granted));
                 }
@@ -333,6 +334,7 @@ impl Generator {
                 vote_granted: self.below(4) > 0,
                 sent_at: Instant::ZERO,
                 time: None,
+                timer_wait: None,
             }),
             2 | 3 => {
                 let prev_log = self.position(raft);

@@ -101,6 +101,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
                 vote_granted: true,
                 sent_at: Instant::ZERO,
                 time: None,
+                timer_wait: None,
             }),
             ..message.clone()
         };

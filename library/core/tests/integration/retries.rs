@@ -63,6 +63,7 @@ fn reply_to(raft: &mut Raft, now: Now, request: Message) {
             vote_granted: true,
             sent_at: Instant::ZERO,
             time: None,
+            timer_wait: None,
         }),
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
             request: append.header,

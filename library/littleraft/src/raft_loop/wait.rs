@@ -62,7 +62,7 @@ impl<M: RawStateMachine> RaftLoop<'_, M> {
 
     fn interest(&mut self, core: &Core) -> Interest {
         let timers = self.next_timer(core);
-        self.timer_hold.expect_step(timers, core.now.monotonic);
+        core.timer_hold.expect_step(timers, core.now.monotonic);
         let batch_end = self.proposals.batch_deadline(core);
         if self.is_shared && !self.depends_on_progress(core) {
             // The end of a batch without commands needs no step.

@@ -6,6 +6,8 @@ use littleraft_core::{ClusterTime, Instant, Now};
 
 /// The longest interval between the pings to a responsive member.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a sole, restored or recovered member waits for a ping before it starts a cluster.
+pub(crate) const PING_DELAY: Duration = PING_INTERVAL.saturating_mul(2);
 
 /// Returns whether there is a deadline and it has passed.
 pub(crate) fn is_due(deadline: Option<Instant>, now: Now) -> bool {

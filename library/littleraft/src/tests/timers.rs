@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use littleraft_core::ClusterTime;
-use littleraft_core::message::{AppendEntries, Body};
+use littleraft_core::message::{AppendEntries, Body, Ping, RequestVote, VoteKind};
+use littleraft_core::{ClusterTime, Instant, LogId, Message};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{Cluster, Node, SECOND, TICK, empty_append, heartbeat};
@@ -88,4 +88,29 @@ fn restart_with_a_slow_wall_clock_continues_from_the_time_of_the_state() {
     cluster.elapsed = Duration::ZERO;
     cluster.restart(follower);
     assert!(cluster.nodes[follower].status().time > before_snapshot);
+}
+
+/// A leader that was paused and replaced takes its pause for an outage.
+#[test]
+fn wait_of_a_replaced_leader_is_ignored() {
+    for (term, is_adopted) in [(1, false), (2, true)] {
+        let mut node = <Node>::scripted(SECOND);
+        node.deliver(Message { term: 2, ..heartbeat() });
+        let (source, target) = ("2".into(), "1".into());
+        let ping = Ping { source, target, timer_wait: Some(u64::MAX), ..Ping::default() };
+        node.deliver(Message { term, body: Body::Ping(ping.into()), ..heartbeat() });
+        node.advance(5 * SECOND);
+        node.receive(Body::RequestVote(RequestVote {
+            rpc_id: Default::default(),
+            sent_at: Instant::ZERO,
+            timeout_estimate: SECOND,
+            kind: VoteKind::PreVote,
+            last_log: LogId::default(),
+        }));
+        let wait = node.sent.try_iter().find_map(|(_, message)| match message.body {
+            Body::RequestVoteReply(reply) => Some(reply.timer_wait.is_some()),
+            _ => None,
+        });
+        assert_eq!(wait, Some(is_adopted));
+    }
 }

@@ -103,6 +103,7 @@ fn elections() -> Vec<Body> {
             kind,
             vote_granted: kind == VoteKind::PreVote,
             time: Some(ClusterTime::from_nanos(44)),
+            timer_wait: None,
         }));
     }
     bodies
@@ -253,6 +254,7 @@ fn joining() -> Vec<Body> {
         state_machine_version: Some(123),
         predecessor: Some(124),
         release: Some((152, 153)),
+        timer_wait: Some(156),
         sent: Instant::from_nanos(119),
         round_trip: Duration::from_nanos(120),
         latency: Some(121),

@@ -13,7 +13,7 @@ use littleraft_core::{Codec, SnapshotMeta, Write};
 use littleraft_test_support::copy_dir;
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::hosts::{Hosts, await_leadership, find_leader};
+use crate::common::hosts::{Hosts, await_leadership, await_stop, find_leader, remove};
 use crate::common::log::offline_log;
 use crate::common::store::{Mode, total};
 use crate::common::{
@@ -43,6 +43,37 @@ fn counter_at(position: LogId) -> Counter {
 
 fn accept() -> Recovery {
     Recovery::accept_data_loss()
+}
+
+#[test]
+fn recovered_member_acknowledges_nothing_while_the_old_cluster_works() {
+    let hosts = Hosts::new();
+    let [first, _second, third] = [1, 2, 3].map(|id| start(&hosts, id));
+    wait(third.propose("old".into())).unwrap();
+    stop([third]);
+    wait(first.propose("old".into())).unwrap();
+    recover_cluster(hosts.data(3), &accept()).unwrap();
+
+    // Without the old members in its settings, only their pings can reveal them.
+    let recovered =
+        start_with(&hosts, hosts.builder(3).members([(3, hosts.address(3))]), Journal::default());
+    assert!(wait(recovered.propose("new".into())).is_err());
+    assert!(await_stop(&recovered).to_string().contains("is still working"));
+}
+
+#[test]
+fn recovered_member_first_pings_an_old_cluster_that_has_removed_it() {
+    let hosts = Hosts::new();
+    let [first, _second, third] = [1, 2, 3].map(|id| start(&hosts, id));
+    wait(third.propose("old".into())).unwrap();
+    stop([third]);
+    remove(&first, 3);
+    recover_cluster(hosts.data(3), &accept()).unwrap();
+    let term = offline_log(RealDisk, hosts.data(3)).restored().hard_state.current_term;
+
+    let recovered = start(&hosts, 3);
+    assert!(await_stop(&recovered).to_string().contains("is still working"));
+    assert_eq!(recovered.status().term, term, "it should not have been elected");
 }
 
 /// Two of three replicas are lost, and the third is recovered as a single-member cluster. The lost

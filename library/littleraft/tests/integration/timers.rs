@@ -61,6 +61,76 @@ async fn timer_waits_as_long_as_the_outage_but_at_most_a_minute() {
     }
 }
 
+/// Crashes all hosts for 20 s while a lease of 5 s is held, and starts the third one 3 s late.
+async fn lose_power(cluster: &TestCluster<Lock>) {
+    cluster.ids().into_iter().for_each(|id| cluster.crash(id));
+    sleep(20 * SECOND).await;
+    [1, 2].into_iter().for_each(|id| cluster.restart(id).unwrap());
+    sleep(3 * SECOND).await;
+    cluster.restart(3).unwrap();
+}
+
+async fn make_leader(cluster: &TestCluster<Lock>, id: u64) {
+    cluster.replica(id).read(|_| ()).await.unwrap();
+    cluster.replica(id).transfer_leadership(Some(id.into())).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_leader_continues_the_wait() {
+    test()
+        .seeds(1..=2)
+        .run(async |cluster| {
+            cluster.replica(1).propose(5).await.unwrap();
+            lose_power(&cluster).await;
+            make_leader(&cluster, 3).await;
+            let remaining = remaining(&cluster).await;
+            assert!((16..=20).contains(&remaining), "{remaining} s");
+        })
+        .await;
+}
+
+/// At the end, no replica has seen the outage itself.
+#[tokio::test(start_paused = true)]
+async fn wait_survives_a_rolling_restart_and_is_not_prolonged() {
+    test()
+        .seeds(1..=2)
+        .run(async |cluster| {
+            cluster.replica(1).propose(5).await.unwrap();
+            lose_power(&cluster).await;
+            let start = Instant::now();
+            cluster.ids().into_iter().for_each(|id| cluster.delay(id, SECOND / 50));
+            for id in [1, 2, 3] {
+                make_leader(&cluster, id % 3 + 1).await;
+                cluster.restart(id).unwrap();
+                sleep(2 * SECOND).await;
+            }
+            remaining(&cluster).await;
+            assert!((16..=21).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+        })
+        .await;
+}
+
+/// The balancer gives the late host its share of the leaders.
+#[tokio::test(start_paused = true)]
+async fn late_host_continues_the_wait_of_each_group() {
+    let app = App::groups(6, |_, builder, _| builder.start(Lock::default));
+    Test::new(app)
+        .seeds(1..=1)
+        .run(async |cluster| {
+            for group in 0..6 {
+                cluster.group(group).replica(1).propose(5).await.unwrap();
+            }
+            lose_power(&cluster).await;
+            sleep(15 * SECOND).await;
+            assert!(cluster.groups(3).hosts()[0].leaders > 0);
+            for group in 0..6 {
+                let is_held = cluster.group(group).replica(1).read(|lock| lock.0.is_some());
+                assert_eq!(is_held.await, Ok(true), "group {group}");
+            }
+        })
+        .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn timer_waits_after_a_pause_of_a_sole_voter() {
     let test = test().replicas(1);

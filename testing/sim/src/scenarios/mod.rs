@@ -15,6 +15,7 @@ mod last_copy;
 mod late_read;
 mod leader_tasks;
 mod leftover_process;
+mod outage;
 mod overload;
 mod promotion;
 mod restored_member;
@@ -107,6 +108,7 @@ fn run_scenarios(world: &mut World<'_, impl Simulated>) -> Result<(), Violation>
         late_read::run,
         joint_read::run,
         unreadable::run,
+        outage::run,
     ];
     for scenario in scenarios {
         scenario(world)?;

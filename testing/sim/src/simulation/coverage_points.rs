@@ -58,6 +58,7 @@ const COVERAGE_POINTS: &[&str] = &[
     "session expired",
     "late duplicate rejected",
     "timer fired",
+    "late member leads after an outage",
     "apply retried",
     "snapshot failed",
     "batch interrupted",

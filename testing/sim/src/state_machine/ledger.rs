@@ -117,6 +117,11 @@ impl Ledger {
         self.reached.push("timer fired");
     }
 
+    /// Returns the highest index at which a timer has fired.
+    pub(crate) fn last_timer(&self) -> Option<LogIndex> {
+        self.timers.keys().next_back().map(|(index, _)| *index)
+    }
+
     /// Returns whether a command was applied, and a replica may lack its response.
     pub(crate) fn may_lack_response(&self, tag: u64) -> bool {
         let index = self.indexes.get(&tag);

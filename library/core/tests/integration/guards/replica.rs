@@ -181,6 +181,7 @@ impl Replica {
                     vote_granted: true,
                     sent_at: Instant::ZERO,
                     time: None,
+                    timer_wait: None,
                 };
                 let mut reply = from(message.to.replica.0, Body::RequestVoteReply(reply));
                 reply.term = message.term;

@@ -21,11 +21,10 @@ use super::discovery::{Discovery, PEERS_MAX};
 use crate::config::addresses::{is_local, is_same_address, is_valid_address, settings_hash};
 use crate::config::join::JoinMode;
 use crate::error::JoinCause;
-use crate::runtime::time::PING_INTERVAL;
+use crate::runtime::time::{PING_DELAY, PING_INTERVAL};
 use crate::storage::release::set_initial_version;
 
-/// How long a sole or restored member waits for a ping, and how long a ping blocks a bootstrap.
-const PING_DELAY: Duration = PING_INTERVAL.saturating_mul(2);
+/// How long a ping blocks a bootstrap.
 const PING_LIFETIME: Duration = PING_INTERVAL.saturating_mul(5);
 
 /// The cluster that a replica would bootstrap.

@@ -10,9 +10,9 @@ use crate::error::FatalCause;
 const ANYONE: MemberId = MemberId { replica: ReplicaId(0), directory_id: 0 };
 
 impl Peers {
-    /// Pings the peers in the settings of a sole leader. Each of them may have been restored alone
+    /// Pings the peers in the settings of a sole member. Each of them may have been restored alone
     /// too, and no such cluster lists another.
-    pub(super) fn look_for_rivals(&mut self, raft: &Raft) {
+    pub(crate) fn look_for_rivals(&mut self, raft: &Raft) {
         let membership = raft.membership();
         let [own] = &membership.members[..] else { return };
         if membership.predecessor.is_none() {

@@ -103,8 +103,9 @@ impl Compaction {
         start.max(self.sample_before(self.config.tail_bytes.min(free_bytes)))
     }
 
-    /// Records a local snapshot at `index`. One that `is_periodic` follows its predecessor within
-    /// seconds, so it keeps the tail, without which a short absence would require a transfer.
+    /// Records a local snapshot at `index`. One that `is_periodic` may follow its predecessor
+    /// within seconds, so it keeps the tail, without which a short absence would require a
+    /// transfer.
     pub(crate) fn record_save(&mut self, index: u64, is_periodic: bool) {
         self.record_snapshot(index);
         // Compact only up to the older snapshot, so that the replica can fall back to it if the
