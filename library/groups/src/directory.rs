@@ -38,6 +38,7 @@ impl Directory {
         disk: Arc<dyn Disk>,
         root: &Path,
     ) -> Result<(Self, Box<dyn DiskLock>), Error> {
+        check_no_restore_nearby(&*disk, root)?;
         for dir in ["groups", "removed", "trash", "restored"].map(|name| root.join(name)) {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
         }
@@ -196,6 +197,33 @@ impl Directory {
     fn path(&self, parent: &str, group: u64) -> PathBuf {
         self.root.join(parent).join(group.to_string())
     }
+}
+
+/// Fails if a host would start empty, because its groups were restored above or inside its `root`.
+fn check_no_restore_nearby(disk: &dyn Disk, root: &Path) -> Result<(), Error> {
+    let list = |dir: PathBuf| {
+        disk.list(&dir).unwrap_or_default().into_iter().map(move |name| dir.join(name))
+    };
+    let has_restore = |dir: &PathBuf| {
+        // The restore of a single group would end that group wherever it runs.
+        let is_of_host = |group: PathBuf| {
+            matches!(Wal::identity(disk, &group.join("data")), Ok(Some(_)))
+                && matches!(disk.device(&group.join("replaces")), Ok(None))
+        };
+        list(dir.join("restored")).any(is_of_host)
+    };
+    if ["groups", "restored"].iter().any(|name| list(root.join(name)).next().is_some()) {
+        return Ok(());
+    }
+    let mut nearby = root.ancestors().skip(1).map(PathBuf::from).chain(list(root.into()));
+    nearby.find(has_restore).map_or(Ok(()), |other| {
+        let restored = other.join("restored");
+        let text = format!(
+            "its groups were restored into {}; move that directory here",
+            restored.display()
+        );
+        Err(Error::file("start empty in", root, io::Error::other(text)))
+    })
 }
 
 #[cfg(test)]

@@ -34,6 +34,21 @@ fn back_up_and_lose<M: App, const COUNT: usize>(hosts: &Hosts) -> u64 {
     cluster
 }
 
+#[test]
+fn replica_does_not_start_empty_next_to_a_misplaced_restore() {
+    for wrong in ["1", "1/data/data"] {
+        let hosts = Hosts::new();
+        back_up_and_lose::<Counter, 1>(&hosts);
+        hosts.run(&restore(1, 1).replace("1/data", wrong)).text();
+        for _ in 0..2 {
+            let error = hosts.initial(1, 1).start(Counter::default).unwrap_err().to_string();
+            assert_contains(&error, "has a restored backup");
+        }
+        let node = Node::<Counter>::start(hosts.initial(1, 1).data_dir(hosts.path(wrong)));
+        assert_eq!(node.total(), TOTAL);
+    }
+}
+
 /// Returns all paths in `dir`, with the contents of the files.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();

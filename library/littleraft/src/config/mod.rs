@@ -82,12 +82,13 @@ pub struct Config {
     /// it. A snapshot is taken earlier if disk space is low, or if a restart would have to replay
     /// commands for more than 5 s, and for four times as long as the last snapshot took.
     ///
-    /// A snapshot also precedes a graceful stop, and follows any change after 5 s, or after 4 s per
-    /// MiB of a larger state, or after 20 times the duration of the last snapshot. The groups of a
-    /// process share that rate, and take at most about 20 such snapshots per second.
+    /// A snapshot also precedes a graceful stop, and follows any change after 5 s, or after about
+    /// two minutes per MiB of a larger state, or after 20 times the duration of the last snapshot.
+    /// These write less than 1 GiB a day. The groups of a process share that rate, and take at most
+    /// about 20 such snapshots per second.
     ///
-    /// Each replica lowers this threshold and the next one by up to a quarter, depending on its id,
-    /// so that the replicas take their snapshots at different times.
+    /// Each replica lowers these thresholds and the next one by up to a quarter, depending on its
+    /// id, so that the replicas take their snapshots at different times.
     pub snapshot_bytes: RangeInclusive<usize>,
     /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
     /// limit. Durable state machines ignore it.

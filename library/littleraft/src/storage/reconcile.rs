@@ -39,7 +39,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     }
     let (mut at, sessions) = if let Some(base) = needed_snapshot(&own, storage) {
         (base.clone(), restore_snapshot(machine, base, storage)?)
-    } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
+    } else if has_unreplicated_data(machine)? && !is_from_log(machine, restored) {
         return Err(FatalCause::ExistingState.into());
     } else {
         (own, own_sessions)
@@ -90,6 +90,13 @@ pub(crate) fn has_unreplicated_data<M: RawStateMachine>(machine: &M) -> Result<b
     }
     let is_empty = M::Kind::is_empty(machine).map_err(FatalCause::restore)?;
     Ok(!is_empty || M::Kind::applied_index(machine) > Some(0))
+}
+
+/// Returns whether the log explains data that was never committed: a crash has followed either a
+/// command that the state machine stores by itself, or the restore of the initial state.
+fn is_from_log<M: RawStateMachine>(machine: &M, log: &Restored) -> bool {
+    M::Kind::applied_index(machine) > Some(0)
+        || log.memberships.first().and_then(Entry::initial_state).is_some()
 }
 
 /// Returns the index up to which the state machine has stored commands by itself.

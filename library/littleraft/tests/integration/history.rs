@@ -87,6 +87,42 @@ fn lagging_member_does_not_apply_the_commands_of_an_earlier_release() {
     assert_eq!(replicas.each_ref().map(balance), [1100; 3]);
 }
 
+/// Restarts two replicas with the release that charges `FEE`, and returns how many snapshots the
+/// third receives, which has missed a command.
+fn snapshots_for_a_lag<const FEE: u64>(hosts: &Hosts, restarts: usize) -> usize {
+    let [one, two, three] = start_with_deposits(hosts);
+    make_leader(&one);
+    stop([three]);
+    wait(one.propose(100)).unwrap();
+    assert_eq!(balance(&two), 1100);
+    stop([one, two]);
+    for _ in 1..restarts {
+        let replicas = [1, 2].map(|id| start::<FEE>(hosts, id));
+        wait(replicas[0].propose(FEE)).unwrap();
+        assert_eq!(replicas.each_ref().map(balance), [1100; 2]);
+        stop(replicas);
+    }
+    let _one = start::<FEE>(hosts, 1);
+    let (sender, snapshots) = mpsc::channel();
+    let builder = hosts.initial(3, 3).observer(move |event| {
+        if matches!(event, Event::SnapshotReceived { .. }) {
+            sender.send(()).unwrap();
+        }
+    });
+    assert_eq!(balance(&hosts.track(builder.start(Account::<FEE>::default).unwrap())), 1100);
+    snapshots.try_iter().count()
+}
+
+#[test]
+fn restart_of_the_same_release_sends_entries_instead_of_a_snapshot() {
+    assert_eq!(snapshots_for_a_lag::<0>(&Hosts::new(), 1), 0);
+}
+
+#[test]
+fn entries_of_an_earlier_release_are_still_withheld_after_another_restart() {
+    assert_eq!(snapshots_for_a_lag::<1>(&Hosts::new(), 2), 1);
+}
+
 #[test]
 fn new_member_receives_a_durable_state_from_a_restarted_leader() {
     let hosts = Hosts::new();
@@ -132,17 +168,31 @@ fn unchanged_state_is_not_saved_again() {
     assert_eq!(hosts.snapshots(1), saved);
 }
 
+/// At that rate, a replica writes less than 1 GiB a day.
 #[test]
 fn larger_state_is_saved_less_often() {
     let hosts = Hosts::new();
-    let large = || Account::<0> { balance: 0, padding: "x".repeat(4 << 20) };
+    let large = || Account::<0> { balance: 0, padding: "x".repeat(256 << 10) };
     let replica = hosts.track(hosts.initial(1, 1).start(large).unwrap());
     await_status(&replica, |status| status.applied > 0);
     wait(replica.take_snapshot()).unwrap();
     let first = hosts.snapshots(1);
     wait(replica.propose(100)).unwrap();
-    time::sleep(15 * SECOND);
+    time::sleep(31 * SECOND);
     assert_eq!(hosts.snapshots(1), first);
     time::sleep(2 * SECOND);
     assert_eq!(hosts.snapshots(1).len(), 2);
+}
+
+#[test]
+fn replicas_save_a_change_at_different_times() {
+    let hosts = Hosts::new();
+    let _replicas = start_with_deposits(&hosts);
+    let mut counts = Vec::new();
+    for _ in 0..60 {
+        counts.push((1..=3).filter(|id| !hosts.snapshots(*id).is_empty()).count());
+        time::sleep(SECOND / 10);
+    }
+    counts.dedup();
+    assert_eq!(counts, [0, 1, 2, 3]);
 }

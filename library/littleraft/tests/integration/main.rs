@@ -36,6 +36,7 @@ mod initial_state;
 mod interrupted_restore;
 mod io_errors;
 mod joining;
+mod kinds;
 mod leadership;
 mod live_repair;
 mod long_waits;

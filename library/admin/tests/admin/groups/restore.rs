@@ -2,12 +2,13 @@
 
 use littleraft::membership::MemberChange;
 use littleraft_admin::offline::inspect_cluster;
+use littleraft_groups::{Groups, Options};
 use littleraft_test_support::fixtures::{release_text, unpack_files};
 use littleraft_test_support::{until, until_some};
 
 use super::{Host, create, start_hosts};
 use crate::fixture::machines::{App, Counter};
-use crate::fixture::{Hosts, wait};
+use crate::fixture::{Hosts, assert_contains, wait};
 
 /// Returns the flags that restore groups on the host `id`.
 fn flags(id: u64, addresses: &[String]) -> String {
@@ -17,6 +18,20 @@ fn flags(id: u64, addresses: &[String]) -> String {
 
 fn total(host: &Host, group: u64) -> Option<u64> {
     host.route(group)?.read(Counter::total).wait().ok()
+}
+
+#[test]
+fn host_does_not_start_empty_inside_a_restored_directory() {
+    let hosts = Hosts::new();
+    let [host] = start_hosts(&hosts, 0..1);
+    host.run_until_success(&hosts, "backup all");
+    let address = host.address.clone();
+    drop(host);
+    hosts.wipe(1);
+    hosts.run(&format!("restore all {}", flags(1, std::slice::from_ref(&address)))).text();
+    let options = Options::new(1, address, hosts.path("1/raft"));
+    let started = Groups::start(options, |_, builder| builder.start(Counter::default));
+    assert_contains(&started.unwrap_err().to_string(), "its groups were restored into");
 }
 
 #[test]

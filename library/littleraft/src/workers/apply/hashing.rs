@@ -1,19 +1,20 @@
 //! Computes this replica's report for a comparison, and limits the time that this takes.
 
-use std::any::type_name;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::{Applier, ApplyWork, Checkpoints};
 use crate::error::StopReason;
-use crate::runtime::host::{Host, TaskKind};
+use crate::runtime::host::TaskKind;
 use crate::runtime::panics::contain_panic;
-use crate::state_machine::encoding::hash::hash;
 use crate::state_machine::raw::RawStateMachine;
+use crate::state_machine::replicated::build_id;
 use crate::state_machine::replicated::digests::DigestReport;
 
 /// The time between two comparisons is at least this many times the duration of the hashing.
 const DURATION_FACTOR: u32 = 200;
+/// The average rate at which a state is hashed if that blocks `apply`.
+const BLOCKING_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
 
 impl<M: RawStateMachine> Applier<M> {
     /// Completes `report` with the state machine's digest, or else with a hash of its state.
@@ -65,9 +66,9 @@ impl<M: RawStateMachine> Applier<M> {
         self.state.is_encoding.store(true, Relaxed);
         let report = compute(&self.state.machine);
         self.state.is_encoding.store(false, Relaxed);
-        // This delay of `apply` must not be more frequent than that of a snapshot.
         if let Checkpoints::Snapshots(policy) = &self.checkpoints {
-            self.comparisons.need.not_before = started_at + policy.min_interval();
+            let rest = policy.newest_bytes as f64 / BLOCKING_BYTES_PER_SECOND;
+            self.comparisons.need.not_before = started_at + Duration::from_secs_f64(rest);
         }
         self.finish_hashing(report, self.workers.host.monotonic() - started_at);
     }
@@ -93,10 +94,4 @@ impl<M: RawStateMachine> Applier<M> {
             self.send_report(report);
         }
     }
-}
-
-/// Identifies the code of `M`. Its type matters if a test runs several releases. The highest bit
-/// keeps the size of a report constant.
-fn build_id<M: RawStateMachine>(host: &dyn Host) -> Option<u64> {
-    Some(hash(&(host.executable_id()?, type_name::<M>()))? | 1 << 63)
 }

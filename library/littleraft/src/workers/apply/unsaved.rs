@@ -1,7 +1,7 @@
 //! Limits how long a change of a state in memory exists only in the log.
 //!
 //! The next start may be that of a release whose `apply` gives the logged commands another meaning.
-//! A snapshot therefore follows each change soon, and precedes a graceful stop.
+//! A snapshot therefore follows each change, within a budget, and precedes a graceful stop.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,9 +14,10 @@ const DELAY_MIN: Duration = Duration::from_secs(5);
 const DELAY_AFTER_FAILURE: Duration = Duration::from_secs(60);
 /// The delay is at least this many times the duration of the last snapshot.
 const DURATION_FACTOR: u32 = 20;
-/// The budget of a process for these snapshots: the time between two, and the rate of writing.
+/// The budget of a process for these snapshots: the time between two, and the rate of writing. With
+/// the staggering of the replicas, that is less than 1 GiB a day.
 const DELAY_PER_SNAPSHOT: Duration = Duration::from_millis(50);
-const BYTES_PER_SECOND: f64 = (256 << 10) as f64;
+const BYTES_PER_SECOND: f64 = (8 << 10) as f64;
 
 /// The time that a stopping replica has for its snapshot. Docker kills a process after 10 s.
 pub(super) const STOP_TIME_MAX: Duration = Duration::from_secs(5);
@@ -71,15 +72,10 @@ impl UnsavedChanges {
         self.first = None;
     }
 
-    /// Returns when a state of `bytes` is due for a snapshot.
-    pub(super) fn deadline(&self, bytes: usize) -> Option<Instant> {
+    /// Returns the time of the first unsaved change, and the delay for a state of `bytes`.
+    pub(super) fn delay(&self, bytes: usize) -> Option<(Instant, Duration)> {
         let first = self.first.as_ref()?;
-        let cost = DELAY_PER_SNAPSHOT + delay_for_size(bytes);
-        Some(first.at + self.min_delay.max(cost * first.replicas))
+        let cost = DELAY_PER_SNAPSHOT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
+        Some((first.at, self.min_delay.max(cost * first.replicas)))
     }
-}
-
-/// Returns the part of the delay that a state of `bytes` causes.
-pub(super) fn delay_for_size(bytes: usize) -> Duration {
-    Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
 }
