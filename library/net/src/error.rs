@@ -87,7 +87,10 @@ pub enum Reason {
     #[error("TLS handshake failed: {0}")]
     Tls(String),
     /// The remote side has closed the connection instead of answering the TLS handshake.
-    #[error("TLS handshake failed: connection closed by peer; {MIXED_TLS_HINT}")]
+    #[error(
+        "TLS handshake failed: connection closed by peer, which is down behind a proxy, or has no \
+         TLS; {MIXED_TLS_HINT}"
+    )]
     PeerLacksTls,
     /// This address is not on loopback, and the endpoint has no TLS.
     #[error(

@@ -37,6 +37,7 @@
 #![forbid(unsafe_code)]
 
 mod acceptor;
+mod binding;
 mod dial;
 mod endpoint;
 mod error;
@@ -65,6 +66,7 @@ mod tls;
 mod wake;
 mod writer;
 
+pub use binding::bind_member;
 pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::WIRE_VERSION;

@@ -176,7 +176,7 @@ fn start_with(secrets: &[&str], allows_unauthenticated: bool) -> Endpoint {
 #[test]
 fn peer_without_the_secret_is_reported_on_both_sides() {
     for (secrets, allows_unauthenticated, our_error, their_error) in [
-        (&[][..], false, "enable TLS on all replicas or on none", "not a Little Raft handshake"),
+        (&[][..], false, "is down behind a proxy, or has no TLS", "not a Little Raft handshake"),
         (&[THEIRS], false, "different secrets", "different secrets"),
         (&[THEIRS], true, "different secrets", "different secrets"),
     ] {

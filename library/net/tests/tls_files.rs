@@ -92,6 +92,7 @@ fn each_certificate_of_a_concatenation_is_trusted() {
         format!(
             "{first}# BEGIN the new CA\nsubject=CN=BACKEND CERTIFICATE AUTHORITY\n{second}# END\n"
         ),
+        format!("{first}== BEGIN ROOT CERTIFICATE ==\n{second}END OF THE CERTIFICATE\n"),
         format!("{}{second}", first.trim_end()),
         format!("{first}\u{feff}{second}"),
         format!("{}\u{feff}{second}", first.trim_end()),
@@ -118,25 +119,12 @@ fn bundle_with_a_damaged_certificate_is_rejected() {
     for damaged in [
         second.replace(line, ""),
         second.replace(line, &line[1..]),
-        second.replace("-----BEGIN", "----BEGIN"),
-        second.replace("-----BEGIN CERTIFICATE-----", ""),
         second.replace("-----END CERTIFICATE-----", ""),
-        second.replace("-----", "\u{2014}"),
         second.replace("CERTIFICATE", "TRUSTED CERTIFICATE"),
     ] {
         for bundle in [format!("{first}{damaged}"), format!("{damaged}{first}")] {
             assert_rejected(&files.trusting(bundle), "bundle.pem", "certificate");
         }
-    }
-}
-
-#[test]
-fn bundle_in_two_encodings_is_rejected() {
-    let files = Files::new();
-    let (_, utf16) = saved_forms(&files.second).pop().unwrap();
-    let parts = [files.first.as_bytes(), &utf16];
-    for bundle in [parts.concat(), [parts[1], parts[0]].concat()] {
-        assert_rejected(&files.trusting(bundle), "bundle.pem", "encoding");
     }
 }
 

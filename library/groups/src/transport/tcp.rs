@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft::transport::MessageClass;
 use littleraft_core::Message;
-use littleraft_net::{Handler, Reason, Rejection, Security, Side, Tcp};
+use littleraft_net::{Handler, Reason, Rejection, Security, Side, Tcp, bind_member};
 
 use super::outbox::FRAME_BYTES;
 use super::{Endpoint, Network, peers};
@@ -16,8 +16,8 @@ use crate::options::Options;
 pub(crate) fn listen(options: &Options, endpoint: Arc<Endpoint>) -> io::Result<Box<dyn Network>> {
     let max_frame_bytes = littleraft_core::Message::DEFAULT_BYTES_MAX + 2 * FRAME_BYTES;
     let limits = littleraft_net::Options { max_frame_bytes, ..Default::default() };
-    let address = options.listen.as_ref().unwrap_or(&options.address);
-    let listener = Tcp::bind(address, limits).map_err(io::Error::other)?;
+    let warn = |warning| tracing::warn!("{warning}");
+    let listener = bind_member(&options.address, options.listen.as_slice(), limits, warn)?;
     let security = Security {
         tls: options.tls.clone(),
         allows_unauthenticated: options.allow_unauthenticated,
