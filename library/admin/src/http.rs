@@ -5,18 +5,24 @@ use std::io;
 use std::iter::successors;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, TE};
-use axum::http::{Method, Request, StatusCode};
+use axum::http::{Method, Request, StatusCode, Uri};
 use hyper::client::conn::http1;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::GaiResolver;
 use hyper_util::rt::TokioIo;
 use littleraft::config::Tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::Error as TlsError;
+use tower_service::Service;
 
+/// The time after which the next address of a name is tried too (RFC 8305).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const PLAIN_TEXT_HINT: &str = "to send the token and backups unencrypted instead, use \
     --allow-plain-text for the tool, or `Admin::allow_plain_text` for the dashboard";
@@ -99,13 +105,11 @@ impl Http {
         address: &str,
         is_confidential: bool,
     ) -> Result<Box<dyn Io>, RequestError> {
-        let targets: Vec<_> = lookup_host(address).await.map_err(unavailable)?.collect();
-        let stream = TcpStream::connect(&targets[..]).await.map_err(unavailable)?;
-        stream.set_nodelay(true).map_err(unavailable)?;
-        let is_loopback = |target: &SocketAddr| target.ip().to_canonical().is_loopback();
+        let stream = dial(address, GaiResolver::new()).await?;
         if let Some(tls) = &self.tls {
             encrypt(stream, address, tls).await.map_err(unavailable)
-        } else if !is_confidential || self.allows_plain_text || targets.iter().all(is_loopback) {
+        } else if !is_confidential || self.allows_plain_text || is_loopback(&stream, address).await
+        {
             Ok(Box::new(stream))
         } else {
             self.encrypt_with_token(stream, address).await
@@ -148,6 +152,27 @@ impl Http {
     }
 }
 
+/// Returns whether `address` names only this host, and `stream` has indeed not left it.
+async fn is_loopback(stream: &TcpStream, address: &str) -> bool {
+    let is_local = |target: SocketAddr| target.ip().to_canonical().is_loopback();
+    stream.peer_addr().is_ok_and(is_local)
+        && lookup_host(address).await.is_ok_and(|mut targets| targets.all(is_local))
+}
+
+/// Connects to the first address of a name that responds, even if earlier ones drop packets.
+async fn dial<R>(address: &str, resolver: R) -> Result<TcpStream, RequestError>
+where
+    HttpConnector<R>: Service<Uri, Response = TokioIo<TcpStream>, Error: Error + 'static>,
+{
+    let mut connector = HttpConnector::new_with_resolver(resolver);
+    connector.set_nodelay(true);
+    connector.set_connection_attempt_delay(Some(ATTEMPT_DELAY));
+    let uri = Uri::try_from(format!("http://{address}")).ok().filter(|uri| uri.port().is_some());
+    let uri = uri.ok_or_else(|| RequestError::Unavailable("invalid socket address".into()))?;
+    let connected = connector.call(uri).await;
+    connected.map(TokioIo::into_inner).map_err(|error| RequestError::Unavailable(cause(error)))
+}
+
 async fn encrypt(stream: TcpStream, address: &str, tls: &Tls) -> io::Result<Box<dyn Io>> {
     let connector = TlsConnector::from(Arc::new(tls.client_config()?));
     Ok(Box::new(connector.connect(tls.server_name(address)?, stream).await?))
@@ -162,9 +187,57 @@ pub(crate) async fn read(body: Body) -> Result<Bytes, RequestError> {
     to_bytes(body, RESPONSE_BYTES_MAX).await.map_err(lost)
 }
 
-/// Describes the innermost error, because the outer errors of `hyper` only name a category.
 pub(crate) fn lost(error: impl Error + 'static) -> RequestError {
+    RequestError::Lost(cause(error))
+}
+
+/// Describes the innermost error, because the outer errors of `hyper` only name a category.
+fn cause(error: impl Error + 'static) -> String {
     let error: &dyn Error = &error;
     let causes = successors(Some(error), |&error| error.source());
-    RequestError::Lost(causes.last().unwrap_or(error).to_string())
+    causes.last().unwrap_or(error).to_string()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::future::{Ready, ready};
+    use std::task::{Context, Poll};
+
+    use hyper_util::client::legacy::connect::dns::Name;
+    use tokio::net::{TcpListener, TcpSocket};
+
+    use super::*;
+
+    #[derive(Clone)]
+    struct Addresses([SocketAddr; 2]);
+
+    impl Service<Name> for Addresses {
+        type Response = std::array::IntoIter<SocketAddr, 2>;
+        type Error = io::Error;
+        type Future = Ready<io::Result<Self::Response>>;
+
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn call(&mut self, _: Name) -> Self::Future {
+            ready(Ok(self.0.into_iter()))
+        }
+    }
+
+    #[tokio::test]
+    async fn second_address_is_tried_if_the_first_drops_packets() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let working = listener.local_addr().unwrap();
+        let silent = SocketAddr::from(([127, 0, 0, 2], working.port()));
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(silent).unwrap();
+        // Linux drops further connection requests once the backlog is full.
+        let _full = (socket.listen(0).unwrap(), TcpStream::connect(silent).await.unwrap());
+
+        let address = format!("name:{}", working.port());
+        let dialing = dial(&address, Addresses([silent, working]));
+        let dialed = tokio::time::timeout(Duration::from_secs(10), dialing).await.unwrap();
+        assert_eq!(dialed.ok().unwrap().peer_addr().unwrap(), working);
+    }
 }

@@ -1,7 +1,7 @@
 //! Certificates, revocation lists and private keys in PEM files.
 //!
 //! A PEM parser skips whatever it does not recognize, because the format allows text between the
-//! sections. This module therefore checks that it has found a section for each marker.
+//! sections. This module therefore checks that each BEGIN marker yields an item.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -32,10 +32,7 @@ enum Problem {
     Encrypted,
     #[error("contains a corrupt PEM section; copy each certificate or key into it again")]
     Corrupt,
-    #[error(
-        "contains a {0} that cannot be read; check each BEGIN and END line, and that the whole \
-         file has one text encoding"
-    )]
+    #[error("contains a {0} that cannot be read; check each BEGIN and END line")]
     Skipped(&'static str),
     #[error(
         "contains an invalid certificate (number {0} in the file); copy it again, or remove it"
@@ -87,6 +84,14 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
     })
 }
 
+/// Reads the text of a PEM file in its strict form, for another parser.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, or is empty.
+pub fn text(path: &Path) -> Result<String, FileError> {
+    read(path, |file| Ok(file.text + "\n"))
+}
+
 fn read<T>(path: &Path, parse: impl FnOnce(File) -> Result<T, Problem>) -> Result<T, FileError> {
     File::read(path).and_then(parse).map_err(|problem| FileError { path: path.into(), problem })
 }
@@ -111,7 +116,10 @@ impl File {
     fn all<T: PemObject>(&self, label: &str, noun: &'static str) -> Result<Vec<T>, Problem> {
         let sections: Result<Vec<T>, _> = T::pem_slice_iter(self.text.as_bytes()).collect();
         let sections = sections.map_err(|_| Problem::Corrupt)?;
-        if self.count_markers(label) != 2 * sections.len() {
+        let is_marker = |line: &&str| {
+            line.starts_with("-----BEGIN") && line.contains(label) && !line.contains("REQUEST")
+        };
+        if self.text.lines().filter(is_marker).count() != sections.len() {
             Err(Problem::Skipped(noun))
         } else if sections.is_empty() {
             Err(Problem::Missing(noun))
@@ -119,26 +127,13 @@ impl File {
             Ok(sections)
         }
     }
-
-    /// Counts the lines that look like a BEGIN or END marker with this `label`, except comments.
-    fn count_markers(&self, label: &str) -> usize {
-        // The decoded text lacks the markers of a part that was appended in another encoding.
-        let ascii = self.bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0);
-        let text = align_markers(&ascii.copied().map(char::from).collect::<String>());
-        let is_marker = |line: &&str| {
-            let has_label = line.contains(label) && !line.contains("REQUEST");
-            let mut words = line.split(|c: char| !c.is_alphanumeric());
-            has_label
-                && !line.starts_with('#')
-                && words.any(|word| ["BEGIN", "END"].contains(&word))
-        };
-        text.lines().filter(is_marker).count()
-    }
 }
 
-/// Removes indentation, and separates the markers of files that lacked a final newline.
+/// Removes indentation and empty lines, and separates the markers of files that lacked a final
+/// newline.
 fn align_markers(text: &str) -> String {
-    let lines: Vec<&str> = text.split(['\r', '\n']).map(trim).collect();
+    let lines: Vec<&str> =
+        text.split(['\r', '\n']).map(trim).filter(|line| !line.is_empty()).collect();
     let text = lines.join("\n").replace('\u{feff}', "");
     text.replace("----------BEGIN", "-----\n-----BEGIN")
 }

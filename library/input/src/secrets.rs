@@ -5,12 +5,16 @@ use std::path::Path;
 
 use crate::text::{read_text, trim};
 
+/// The least length of each secret in a file that has several.
+const SECRET_BYTES_MIN: usize = 32;
+
 /// Reads a file with one secret per line, which errors call a `noun`. Empty lines and lines that
 /// start with `#` are skipped.
 ///
 /// # Errors
 /// Returns an error if the file cannot be read, has no secret, or has one with a space or a
-/// character outside printable ASCII. The message includes the path.
+/// character outside printable ASCII, or if it has several and one of them is short. The message
+/// includes the path.
 pub fn read_secret_file(path: &Path, noun: &str) -> io::Result<Vec<String>> {
     let shown = path.display();
     let text = read_text(path)
@@ -26,10 +30,16 @@ pub fn read_secret_file(path: &Path, noun: &str) -> io::Result<Vec<String>> {
                  put a comment on its own line, after `#`"
             )));
         }
-        secrets.push(line.to_owned());
+        secrets.push((number, line));
     }
-    if secrets.is_empty() {
-        return Err(io::Error::other(format!("{shown} contains no {noun}")));
+    let short = secrets.iter().find(|(_, secret)| secret.len() < SECRET_BYTES_MIN);
+    match (secrets.len(), short) {
+        (0, _) => Err(io::Error::other(format!("{shown} contains no {noun}"))),
+        // The end of a wrapped line would be easy to guess.
+        (2.., Some((number, _))) => Err(io::Error::other(format!(
+            "line {number} of {shown} is too short, because each line is a {noun} and needs \
+             {SECRET_BYTES_MIN} characters; if it is the end of a wrapped {noun}, delete it"
+        ))),
+        _ => Ok(secrets.into_iter().map(|(_, secret)| secret.into()).collect()),
     }
-    Ok(secrets)
 }

@@ -123,9 +123,9 @@ enum ClusterCommand {
     FinishUpgrade(ClusterArgs),
     /// Save the state in a file, including all writes that were acknowledged before
     Backup {
-        /// File to create. It replaces an earlier backup of the same cluster. Any other file is
-        /// renamed to FILE.kept-N. Without --group, hosts with groups save all of them in a new
-        /// directory with this name
+        /// File to create. It replaces an earlier backup of the same cluster. Another backup is
+        /// renamed to FILE.kept-N, and any other file is rejected. Without --group, hosts with
+        /// groups save all of them in a new directory with this name
         file: PathBuf,
         /// The cluster.
         #[command(flatten)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use humantime::parse_duration;
+use jiff::SignedDuration;
 use littleraft::config::Timing;
 use serde_json::json;
 
@@ -24,6 +24,10 @@ pub(super) enum TimingCommand {
         #[arg(long, value_parser = parse_duration)]
         election: Option<Duration>,
     },
+}
+
+fn parse_duration(text: &str) -> Result<Duration, jiff::Error> {
+    text.parse::<SignedDuration>()?.try_into()
 }
 
 impl TimingCommand {

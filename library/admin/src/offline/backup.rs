@@ -82,12 +82,10 @@ impl Backup {
         Ok(Self { header, time })
     }
 
-    /// Returns whether `input` starts like an earlier backup of the same cluster.
+    /// Returns whether `old` belongs to an earlier backup of the same cluster.
     #[cfg(feature = "cli")]
-    pub(crate) fn supersedes(&self, mut input: impl Read) -> bool {
-        Header::read(&mut input).is_ok_and(|old| {
-            old.cluster == self.cluster() && old.position.index <= self.position().index
-        })
+    pub(crate) fn supersedes(&self, old: &Header) -> bool {
+        old.cluster == self.cluster() && old.position.index <= self.position().index
     }
 
     /// Returns the id of the cluster from which the backup was taken.
@@ -157,7 +155,7 @@ impl<R: Read + Send + 'static> Snapshot for BackupState<R> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Header {
+pub(crate) struct Header {
     cluster: u64,
     token_hash: u64,
     position: LogId,
@@ -176,7 +174,7 @@ impl Header {
         [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
     }
 
-    fn read(input: &mut impl Read) -> io::Result<Self> {
+    pub(crate) fn read(input: &mut impl Read) -> io::Result<Self> {
         let mut bytes = [0; HEADER_BYTES];
         let length = io::copy(&mut input.take(bytes.len() as u64), &mut &mut bytes[..])?;
         if let Some(format) = other_format(&bytes) {

@@ -19,6 +19,8 @@ mod owner;
 mod recover;
 mod restore;
 
+#[cfg(feature = "cli")]
+pub(crate) use self::backup::Header;
 pub use self::backup::{Backup, take_backup};
 pub use self::error::Error;
 pub use self::inspect::{former_member, member_id, restored_member};

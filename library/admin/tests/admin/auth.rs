@@ -217,7 +217,7 @@ fn token_file_must_contain_a_token() {
         std::fs::write(hosts.path("tokens"), text).unwrap();
         read_tokens(hosts.path("tokens"))
     };
-    assert_eq!(read("\n first \r\nsecond").unwrap(), ["first", "second"]);
+    assert_eq!(read("\n first \r\n").unwrap(), ["first"]);
     assert_contains(&read(" \n").unwrap_err().to_string(), "contains no token");
 }
 
@@ -234,6 +234,20 @@ fn comment_in_a_token_file_is_not_a_token() {
         let error = read(text).unwrap_err();
         assert!(error.contains("line 2") && !error.contains("first"), "{error}");
     }
+}
+
+/// OpenSSL wraps its output after 64 characters.
+#[test]
+fn last_line_of_a_wrapped_token_is_not_a_token() {
+    let hosts = Hosts::new();
+    let long = "x".repeat(64);
+    let read = |text| {
+        std::fs::write(hosts.path("tokens"), text).unwrap();
+        read_tokens(hosts.path("tokens")).map_err(|error| error.to_string())
+    };
+    let error = read(format!("# token\n{long}\nQQ==\n")).unwrap_err();
+    assert!(error.contains("line 3 of") && !error.contains("QQ=="), "{error}");
+    assert_eq!(read(format!("{long}\n{}\n", &long[..32])).unwrap().len(), 2);
 }
 
 #[test]

@@ -68,8 +68,8 @@ fn backup_of_a_lagging_follower_includes_acknowledged_writes() {
 fn only_an_earlier_backup_of_the_same_cluster_is_replaced() {
     let hosts = Hosts::new();
     let read = |name| fs::read(hosts.path(name)).unwrap();
-    fs::write(hosts.path("file"), "mine").unwrap();
     let [node] = hosts.cluster::<Store, 1>();
+    hosts.run_at(&node, "backup token").assert_fails("token is not a backup");
     hosts.run_at(&node, "backup file").text();
     node.add(1);
     hosts.run_at(&node, "backup file").text();
@@ -78,8 +78,8 @@ fn only_an_earlier_backup_of_the_same_cluster_is_replaced() {
     hosts.wipe(1);
 
     let [empty] = hosts.cluster::<Store, 1>();
-    assert_contains(&hosts.run_at(&empty, "backup file").stderr(), "file.kept-2");
-    assert_eq!([read("file.kept-1"), read("file.kept-2")], [b"mine".to_vec(), good]);
+    assert_contains(&hosts.run_at(&empty, "backup file").stderr(), "file.kept-1");
+    assert_eq!(read("file.kept-1"), good);
 }
 
 #[test]

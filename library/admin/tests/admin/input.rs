@@ -20,9 +20,10 @@ fn hosts_with_backup() -> Hosts {
 #[test]
 fn tokens_are_the_same_in_each_saved_form() {
     let hosts = Hosts::new();
-    for (form, bytes) in saved_forms("first\n# Zürich\nsecond\n") {
+    let [first, second] = ["1", "2"].map(|digit| digit.repeat(32));
+    for (form, bytes) in saved_forms(&format!("{first}\n# Zürich\n{second}\n")) {
         fs::write(hosts.path("tokens"), bytes).unwrap();
-        assert_eq!(read_tokens(hosts.path("tokens")).expect(form), ["first", "second"]);
+        assert_eq!(read_tokens(hosts.path("tokens")).expect(form), [&*first, &*second]);
     }
 }
 

@@ -78,6 +78,7 @@ fn unusable_secret_prevents_the_start_and_is_not_shown() {
         (Tls::from_secrets([format!("{OLD} # since May")]), "without spaces"),
         (file("comment", &format!("{OLD} # since May")), "line 1 of"),
         (file("short", &OLD[1..]), "short must be a secret"),
+        (file("wrapped", &format!("{OLD}\n{}", &OLD[..24])), "line 2 of"),
         (file("empty", "# production\n"), "empty contains no secret"),
         (Tls::from_secret_file(dir.path().join("missing")), "missing: "),
     ] {
