@@ -32,8 +32,8 @@ pub enum SnapshotCommand {
 /// The arguments of `snapshot save`.
 #[derive(Args, Clone, Debug)]
 pub struct SaveArgs {
-    /// Backup file to create. Unless an existing file is an earlier backup of the same cluster,
-    /// it is renamed to FILE.kept-N
+    /// Backup file to create. Unless an existing backup is an earlier one of the same cluster, it
+    /// is renamed to FILE.kept-N
     file: PathBuf,
     /// Backup file format. little-raft can restore both formats
     #[arg(long, value_enum, default_value_t)]
@@ -123,10 +123,8 @@ fn log_library_warnings() {
 /// Saves a backup. The file is written under a temporary name and renamed once it is complete and
 /// verified.
 fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
-    // The rename would replace a link or a device, such as `/dev/stdout`.
-    if fs::symlink_metadata(&args.file).is_ok_and(|existing| !existing.is_file()) {
-        return Err(file_error(&args.file, io::Error::other("not a regular file")));
-    }
+    // Fail before the download.
+    read_previous(&args.file).map_err(|error| file_error(&args.file, error))?;
     let mut name = args.file.as_os_str().to_owned();
     name.push(".little-raft-part");
     let partial = PathBuf::from(name);
@@ -138,7 +136,11 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let finish = || {
         out.sync_all()?;
         let backup = check(&partial)?;
-        keep_unless_superseded(&args.file, &backup)?;
+        // A cluster that has lost all its volumes starts empty, and must not replace the only
+        // backup of its data.
+        if read_previous(&args.file)?.is_some_and(|previous| !backup.supersedes(&previous)) {
+            keep(&args.file)?;
+        }
         if args.format == BackupFormat::Etcd && !backup.is_etcd_format() {
             convert(backup, &partial)?;
         }
@@ -152,13 +154,20 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     saved
 }
 
-/// Renames an existing file, unless `backup` supersedes it. A cluster that has lost all its volumes
-/// starts empty, and must not replace the only backup of its data.
-fn keep_unless_superseded(path: &Path, backup: &Backup) -> io::Result<()> {
-    let has_data = fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
-    if !has_data || check(path).is_ok_and(|old| backup.supersedes(&old)) {
-        return Ok(());
+/// Opens the backup that a new one would replace, if there is one. Any other file is an error.
+fn read_previous(path: &Path) -> io::Result<Option<Backup>> {
+    match fs::symlink_metadata(path) {
+        // The rename would replace a link or a device, such as `/dev/stdout`.
+        Ok(existing) if !existing.is_file() => Err(io::Error::other("not a regular file")),
+        Ok(existing) if existing.len() > 0 => check(path).map(Some).map_err(|error| {
+            io::Error::other(format!("not a backup ({error}); remove it, or choose another name"))
+        }),
+        _ => Ok(None),
     }
+}
+
+/// Moves a backup to an unused name.
+fn keep(path: &Path) -> io::Result<()> {
     let mut names = (1..).map(|number| {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".kept-{number}"));

@@ -142,10 +142,7 @@ impl Stream {
                     request.map(|request| self.handle(request))
                 }
                 due = self.mailbox.take() => self.read(due).await,
-                Ok(()) = self.auth_changes.changed() => {
-                    self.cancel_forbidden();
-                    Ok(())
-                }
+                Ok(()) = self.auth_changes.changed() => self.check_permissions(),
                 _ = self.progress.tick() => {
                     self.report_idle();
                     Ok(())
@@ -245,19 +242,13 @@ impl Stream {
         }
     }
 
-    /// Cancels the watches for which the client has lost the permission.
-    fn cancel_forbidden(&mut self) {
+    /// Ends the stream if the client has lost the permission for a watch. etcd's Go client drops
+    /// the reason of a cancellation, but opens its watches again after `Unavailable`, and reports
+    /// those that are rejected.
+    fn check_permissions(&mut self) -> Result<(), Status> {
         self.auth_changes.mark_unchanged();
-        let denial = |(id, watch): (&i64, &Watch)| Some((*id, (self.permit)(&watch.filter).err()?));
-        for (id, status) in self.watches.iter().filter_map(denial).collect::<Vec<_>>() {
-            self.remove_watch(id);
-            self.responses.push_back(WatchResponse {
-                watch_id: id,
-                canceled: true,
-                cancel_reason: reason(&status),
-                ..self.response(self.hub.revision())
-            });
-        }
+        let permitted = self.watches.values().try_for_each(|watch| (self.permit)(&watch.filter));
+        permitted.map_err(|denial| Status::unavailable(denial.message()))
     }
 
     /// Removes a watch, and returns whether it existed.
@@ -273,7 +264,7 @@ impl Stream {
     ///
     /// # Errors
     ///
-    /// Returns an error if the events cannot be read.
+    /// Returns an error if the events cannot be read, or the client may no longer read them.
     async fn read(&mut self, due: DueWatch) -> Result<(), Status> {
         let id = due.id;
         let Some(watch) = self.watches.get_mut(&id) else {
@@ -286,7 +277,7 @@ impl Stream {
         };
         // The events may follow a change that has revoked the permission for them.
         if self.auth_changes.has_changed().unwrap_or(true) {
-            self.cancel_forbidden();
+            self.check_permissions()?;
         }
         let Some(watch) = self.watches.get_mut(&id).filter(|_| !events.is_empty()) else {
             return Ok(());

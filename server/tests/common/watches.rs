@@ -73,6 +73,12 @@ impl Watches {
         self.next().await
     }
 
+    /// Waits until the stream ends with `Unavailable`, after which clients open another one.
+    pub async fn expect_interruption(&mut self) {
+        let status = self.next_or_end().await.expect_err("stream should end");
+        assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
+    }
+
     /// Waits for the next response or the end of the stream.
     pub async fn next_or_end(&mut self) -> Result<Option<WatchResponse>, Status> {
         let response = timeout(TIMEOUT, self.responses.message()).await;

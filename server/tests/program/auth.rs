@@ -294,8 +294,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         let (first, mut early) = open(None).await;
         assert_eq!(rejection(&first), "", "authentication is not enabled yet");
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
-        assert_eq!(early.next().await.cancel_reason, NO_USER);
-        assert_eq!(rejection(&early.watch(watch("x", "", 0)).await), NO_USER);
+        early.expect_interruption().await;
         assert_eq!(rejection(&open(None).await.0), NO_USER);
         let wrong = open(Some(("token", "wrong.1"))).await.0;
         assert_eq!(rejection(&wrong), BAD_TOKEN);
@@ -308,7 +307,11 @@ fn new_watch_on_old_stream_uses_current_permissions() {
             let first = stream.watch(watch(key, end, 0)).await;
             assert_eq!(rejection(&first), expected, "{key}");
         }
-        // Revoking a permission cancels only the watches that need it.
+        // Revoking a permission ends only the streams that need it.
+        let (_, mut other) = open(Some(("token", &ann))).await;
+        other.send_request(RequestUnion::CancelRequest(Default::default())).await;
+        assert!(other.next().await.canceled);
+        assert_eq!(rejection(&other.watch(watch("a", "c", 0)).await), "");
         let forbid = AuthRoleRevokePermissionRequest {
             role: "reader".into(),
             key: "x".into(),
@@ -316,15 +319,13 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.role_revoke_permission(with_token(&root, forbid)).await;
         changed.expect("root should be allowed");
-        for id in [0, 2] {
-            let last = stream.next().await;
-            assert_eq!((last.watch_id, last.canceled, &last.cancel_reason[..]), (id, true, DENIED));
-        }
-        assert_eq!(rejection(&stream.watch(watch("x", "", 0)).await), DENIED);
+        stream.expect_interruption().await;
+        let (first, mut stream) = open(Some(("token", &ann))).await;
+        assert_eq!(rejection(&first), DENIED);
         for key in ["x", "a"] {
             kv.put(with_token(&root, put(key))).await.expect("root should be allowed");
         }
-        assert_eq!(stream.next().await.watch_id, 1);
+        assert_eq!(other.next().await.events.len(), 1);
         // Changing the password invalidates the token.
         let changed = AuthUserChangePasswordRequest {
             name: "ann".into(),
@@ -333,7 +334,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
-        assert_eq!(stream.next().await.cancel_reason, BAD_TOKEN);
+        other.expect_interruption().await;
         assert_eq!(rejection(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
         let changed = auth.auth_disable(with_token(&root, AuthDisableRequest {})).await;
         changed.expect("root should be allowed");

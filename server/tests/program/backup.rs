@@ -239,6 +239,17 @@ fn backup_does_not_replace_that_of_another_cluster() {
 }
 
 #[test]
+fn backup_does_not_take_the_place_of_another_file() {
+    let (server, dir) = (Server::single(), temp_dir());
+    let file = dir.path().join("config.yml").display().to_string();
+    fs::write(&file, "name: one").unwrap();
+    retry(&server.client_url, &["put", "key", "value"]);
+    let output = ctl(&["--endpoints", &server.client_url, "snapshot", "save", &file]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("not a backup"), "{output:?}");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "name: one");
+}
+
+#[test]
 fn backup_does_not_replace_a_link() {
     let (mut one, _dir, file) = save_backup_and_kill();
     one.restart();

@@ -67,14 +67,15 @@ fn watch_of_a_deleted_user_receives_no_later_value() {
         delete_reader(&channel, &root).await;
         put(&channel, &root, "k-new".into(), 1).await;
         for mut stream in streams {
-            let mut response = stream.next().await;
-            while !response.canceled {
-                assert!(
-                    response.events.iter().flat_map(|event| &event.kv).all(|kv| kv.key == "k-old")
-                );
-                response = stream.next().await;
-            }
-            assert!(response.cancel_reason.contains("invalid auth token"), "{response:?}");
+            let end = loop {
+                let response = match stream.next_or_end().await {
+                    Ok(Some(response)) if !response.canceled => response,
+                    end => break end,
+                };
+                let mut values = response.events.iter().flat_map(|event| &event.kv);
+                assert!(values.all(|kv| kv.key == "k-old"));
+            };
+            assert_eq!(end.map_err(|status| status.code()), Err(Code::Unavailable));
         }
     });
 }

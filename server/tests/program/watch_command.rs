@@ -5,10 +5,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use littleraft_api::authpb::permission::Type;
 use littleraft_test_support::{skipped, until};
 
+use crate::accounts::{Accounts, ROOT};
 use crate::common::{PROGRAM, Server, temp_dir};
 use crate::ctl::retry;
+use crate::transcript::CHEAP_PASSWORDS;
 
 /// A command whose output goes to a file. It is killed on drop.
 struct Watcher {
@@ -80,6 +83,36 @@ fn output_matches_etcdctl() {
             expected.lines().count() == *lines && expected == ours
         });
     }
+}
+
+/// etcd's Go client drops the reason of a cancellation, but reports a rejected watch.
+#[test]
+fn clients_report_that_a_watch_has_lost_its_permission() {
+    let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
+    };
+    let (server, dir) = (Server::single_with(&CHEAP_PASSWORDS), temp_dir());
+    let url = &server.client_url[..];
+    retry(url, &["put", "key", "value"]);
+    let accounts = Accounts::at(url);
+    accounts.add_user("ann", Some("secret"));
+    accounts.add_role("reader");
+    accounts.permit("reader", Type::Read, "key", "");
+    accounts.grant("ann", "reader");
+    accounts.enable_with_root();
+    let etcdctl = Path::new(&etcd).with_file_name("etcdctl");
+    let watch = |program: &Path, name| {
+        let line =
+            format!("exec \"$0\" --endpoints {url} --user=ann:secret watch key --rev=1 2>&1");
+        let args = ["-c", &line, program.to_str().expect("path should be UTF-8")];
+        Watcher::start(Path::new("sh"), &args, "", dir.path().join(name))
+    };
+    let watchers = [watch(&etcdctl, "theirs"), watch(Path::new(PROGRAM), "ours")];
+    let all_print = |text| watchers.iter().all(|watcher| watcher.text().contains(text));
+    until("the first event", || all_print("value"));
+    let revoke = ["--endpoints", url, ROOT, "user", "revoke-role", "ann", "reader"];
+    assert!(Command::new(&etcdctl).args(revoke).output().unwrap().status.success());
+    until("the reason", || all_print("permission denied"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use littleraft_input::pem::{FileError, certificates, key};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -26,7 +27,7 @@ use tokio_rustls::rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, crypto,
 };
 use tonic::transport::{Channel, Endpoint, Uri};
-use tower::service_fn;
+use tower::{ServiceExt, service_fn};
 
 use super::ClientError;
 use crate::trust::{Trust, provider};
@@ -141,12 +142,16 @@ pub(super) async fn connect(
     config: &Arc<ClientConfig>,
 ) -> Result<Channel, tonic::transport::Error> {
     let connector = TlsConnector::from(Arc::clone(config));
+    let mut tcp = HttpConnector::new();
+    // The first address of a name may drop packets (RFC 8305).
+    tcp.set_connection_attempt_delay(Some(Duration::from_millis(250)));
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
     let connect = move |url: Uri| {
-        let connector = connector.clone();
+        let (connector, tcp) = (connector.clone(), tcp.clone());
         async move {
             let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-            let stream = TcpStream::connect((host, url.port_u16().unwrap_or(443))).await?;
-            stream.set_nodelay(true)?;
+            let stream = tcp.oneshot(url.clone()).await.map_err(io::Error::other)?.into_inner();
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let mut stream = connector.connect(name, stream).await?;
             await_acceptance(&mut stream).await?;

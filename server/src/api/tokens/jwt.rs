@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use jsonwebtoken::errors::{ErrorKind, Result as Parsed};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
-use littleraft_input::{pem, read_text};
+use littleraft_input::pem;
 use rcgen::KeyPair;
 use tonic::Status;
 
@@ -17,7 +17,7 @@ use crate::config::JwtArgs;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JwtError {
-    /// A key file cannot be read.
+    /// The file of a secret cannot be read.
     #[error("--auth-token: cannot read {}: {reason}", path.display())]
     File {
         /// The file.
@@ -25,7 +25,7 @@ pub enum JwtError {
         /// The reason.
         reason: io::Error,
     },
-    /// The file of the private key is unreadable, or has no usable key.
+    /// A PEM file is unreadable, or has no usable key.
     #[error("--auth-token: {0}")]
     Pem(#[from] pem::FileError),
     /// A file contains no valid key for the signing algorithm.
@@ -147,8 +147,7 @@ fn key_pair(private: &Path, public: Option<&Path>, method: Algorithm) -> Result<
 
 fn public_key(path: &Path, method: Algorithm) -> Result<DecodingKey, JwtError> {
     let (_, verify) = readers(method);
-    let pem = read_text(path).map_err(|reason| JwtError::File { path: path.into(), reason })?;
-    verify(pem.as_bytes()).map_err(invalid(path, method))
+    verify(pem::text(path)?.as_bytes()).map_err(invalid(path, method))
 }
 
 fn invalid(path: &Path, method: Algorithm) -> impl Fn(jsonwebtoken::errors::Error) -> JwtError {
@@ -289,6 +288,14 @@ mod tests {
     }
 
     #[test]
+    fn public_key_may_have_empty_lines() {
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
+        let public = pair.expect("key generation should succeed").public_key_pem();
+        let public = file(public.replace('\n', "\n\n"));
+        Jwt::new(args(Algorithm::ES256, None, Some(&public))).expect("key should be valid");
+    }
+
+    #[test]
     fn empty_secret_is_rejected() {
         let jwt = Jwt::new(args(Algorithm::HS256, Some(&file("")), None));
         assert!(matches!(jwt, Err(JwtError::Key { .. })));
@@ -304,6 +311,9 @@ mod tests {
         for (claims, is_valid) in [
             (serde_json::json!({"username": "ann", "revision": 8, "exp": now + 60}), true),
             (serde_json::json!({"username": "ann", "revision": 8, "aud": "etcd"}), true),
+            (serde_json::json!({"username": "ann", "revision": 8, "exp": now as f64 + 60.5}), true),
+            (serde_json::json!({"username": "ann", "revision": 8, "iat": now as f64 - 0.5}), true),
+            (serde_json::json!({"username": "ann", "revision": 8, "exp": now as f64 - 2.5}), false),
             (serde_json::json!({"username": "ann", "revision": 8, "exp": now - 1}), false),
             (serde_json::json!({"username": "ann", "revision": 8, "nbf": now + 60}), false),
             (serde_json::json!({"username": "ann", "revision": 3, "exp": now + 60}), false),

@@ -7,7 +7,7 @@ mod simple;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tonic::Status;
 
 pub use jwt::{Jwt, JwtError};
@@ -25,11 +25,16 @@ pub struct Claims {
     /// see.
     revision: u64,
     /// The issue time of a simple token, in seconds since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "seconds")]
     iat: Option<u64>,
     /// The expiry time of a JWT, in seconds since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "seconds")]
     exp: Option<u64>,
+}
+
+/// Reads a time, which may have a fraction (RFC 7519, section 2).
+fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    Ok(Option::<f64>::deserialize(deserializer)?.map(|seconds| seconds as u64))
 }
 
 /// Issues and verifies tokens.

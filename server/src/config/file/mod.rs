@@ -8,7 +8,7 @@ use std::path::Path;
 
 use clap::{Arg, Args, Command, FromArgMatches};
 use littleraft_input::read_text;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::keys::Setting;
 use super::environment::nearest;
@@ -18,7 +18,8 @@ use super::{ConfigError, ServeArgs};
 ///
 /// # Errors
 ///
-/// Returns an error if the file cannot be read, or has an unknown, repeated or invalid setting.
+/// Returns an error if the file cannot be read, is empty, or has an unknown, repeated or invalid
+/// setting.
 pub(crate) fn read(path: &Path) -> Result<ServeArgs, ConfigError> {
     parse(path).map_err(|reason| ConfigError::File { path: path.into(), reason })
 }
@@ -53,7 +54,9 @@ fn document(text: &str) -> Result<Value, String> {
     if documents.len() > 1 {
         return Err("it has several documents; remove each `---` between them".into());
     }
-    Ok(documents.pop().unwrap_or_default())
+    // The defaults would serve a new, empty store.
+    let document = documents.pop().filter(|all| !all.is_null() && *all != json!({}));
+    document.ok_or("it has no settings; check that it was written completely".into())
 }
 
 /// Returns the flags that a file can set.

@@ -63,7 +63,15 @@ peer-transport-security:
     let peer = args.peer_certificates;
     assert_eq!(peer.peer_trusted_ca_file, Some("ca.pem".into()));
     assert_eq!(peer.peer_client_key_file, Some("dial.key".into()));
-    assert!(load("").is_ok());
+}
+
+/// A template has failed, or a copy was interrupted.
+#[test]
+fn file_without_settings_is_rejected() {
+    for text in ["", "\n# name: one\n", "---\n", "{}"] {
+        let error = load(text).expect_err(text).to_string();
+        assert!(error.contains("has no settings"), "{error}");
+    }
 }
 
 #[test]
