@@ -31,7 +31,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.inject_lasting_fault(late, Fault::Kill);
     run_for(world, WAIT * 5 / 4 + 4 * world.effective_timeout())?;
 
-    let last = world.members_running().map(|replica| replica.raft().last().index).max();
+    let last = Some(world.checks.longest_log());
     members.iter().for_each(|id| world.end_faults(*id));
     let until = world.now + WAIT;
     while world.now < until {
