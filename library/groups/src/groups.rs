@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::options::Options;
 use crate::platform::Platform;
 use crate::replicas::Replicas;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, request_blocking};
 use crate::transport::{Endpoint, Network, Report, tcp};
 use crate::upgrade::finish_upgrade;
 
@@ -108,8 +108,13 @@ impl<M: RawStateMachine> Groups<M> {
         let runtime = Runtime::start(options.threads)
             .map_err(|error| Error::io("cannot spawn a thread", error))?;
         let listen = |endpoint| tcp::listen(&options, endpoint);
-        let platform =
-            Platform { host: runtime.host(), disk, max_descriptors, trim_bytes: TRIM_BYTES };
+        let platform = Platform {
+            host: runtime.host(),
+            request_blocking: Arc::new(request_blocking),
+            disk,
+            max_descriptors,
+            trim_bytes: TRIM_BYTES,
+        };
         Self::start_on(&options, platform, listen, start)
     }
 
@@ -380,6 +385,7 @@ mod tests {
         let listen = |endpoint| tcp::listen(&options, endpoint);
         let start = |_, builder: Builder<Witness>| builder.start_witness();
         let platform = Platform {
+            request_blocking: Arc::new(request_blocking),
             host: runtime.host(),
             disk: None,
             max_descriptors: 280,

@@ -47,6 +47,7 @@ pub(crate) fn tuning() -> Tuning {
             tail_bytes: BUFFER_BYTES,
             ..options
         }),
+        is_on_common_disk: true,
         initial_timing: Some(INITIAL_TIMING),
         interval_factor: 10,
         detects_slow_leader: false,

@@ -300,10 +300,13 @@ impl<M: RawStateMachine> Replicas<M> {
         let settings = GroupSettings {
             host: self.node.host.clone(),
             limits: self.limits.clone(),
-            tuning: Tuning { initial_release: self.node.release(), ..limits::tuning() },
+            tuning: Tuning {
+                initial_release: self.node.release(),
+                log_store: self.node.journal.log_store(self.platform.request_blocking.clone()),
+                ..limits::tuning()
+            },
             data_dir: self.directory.data_dir(group),
             disk: self.platform.disk.clone(),
-            journal: self.node.journal.running(),
         };
         let observer = self.observer.clone();
         builder.group(settings).timing(limits::TIMING).observer(move |event| observer(group, event))

@@ -3,6 +3,7 @@
 //! The journal exists from the start of the host to its stop. `littleraft-wal` has its rules, and
 //! `replay.rs` makes the data directories independent of it.
 
+mod log;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -11,13 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use littleraft::internal::{Host, TaskKind, Work, yield_now};
+use littleraft::internal::{Host, NewLogStore, TaskKind, Work, yield_now};
 use littleraft_wal::{Error as WalError, Journal, MarkedLog};
 use parking_lot::Mutex;
 
+use self::log::GroupLog;
 use self::replay::replay;
 use crate::directory::Directory;
 use crate::error::Error;
+use crate::platform::RequestBlocking;
 
 /// The maximum growth of the journal before all logs write their batches, so that it can drop them.
 pub(crate) const TRIM_BYTES: usize = 64 << 20;
@@ -44,8 +47,12 @@ impl HostJournal {
         Self { host, directory, running: running.ok(), replaying: Mutex::new(()) }
     }
 
-    pub(crate) fn running(&self) -> Option<Arc<Journal>> {
-        self.running.clone()
+    /// Returns what connects the log of a group to this journal.
+    pub(crate) fn log_store(&self, request_blocking: RequestBlocking) -> NewLogStore {
+        let journal = self.running.clone();
+        Box::new(move |wal, host| {
+            Box::new(GroupLog::new(wal, journal.clone(), host, request_blocking.clone()))
+        })
     }
 
     /// Lets the log of a stopped group open, or makes it corrupt if its journal is lost.
@@ -92,7 +99,7 @@ fn create(
     let journal = Journal::create(directory.disk().clone(), &dir, host.random(), trim_bytes)
         .map_err(|error| Error::log("create", &dir, error))?;
     let tasks = [
-        (TaskKind::Journal, write(journal.clone(), host.clone()).boxed()),
+        (TaskKind::SharedSync, write(journal.clone(), host.clone()).boxed()),
         (TaskKind::Maintenance, maintain(journal.clone(), host.clone()).boxed()),
         (TaskKind::Maintenance, trim(journal.clone(), host.clone()).boxed()),
     ];

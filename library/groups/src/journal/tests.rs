@@ -126,7 +126,7 @@ impl<'a> Process<'a> {
 
     fn start_work(&self, group: u64, mut wal: Wal, random: &mut Random) -> Log {
         let last = self.acknowledged[group as usize];
-        let result = match (random.below(100), self.journal.running()) {
+        let result = match (random.below(100), self.journal.running.clone()) {
             (0, _) => return Log::Closed,
             (1, _) => wal.leave_journal(),
             (2..5, _) => wal.checkpoint(),
@@ -212,7 +212,7 @@ fn killed_host() -> String {
     let dir = tempfile::tempdir().unwrap();
     let mut acknowledged = [0; GROUPS as usize];
     let mut process = Process::start(Arc::new(RealDisk), dir.path(), 1, &mut acknowledged).unwrap();
-    let journal = process.journal.running().unwrap();
+    let journal = process.journal.running.clone().unwrap();
     for group in 0..GROUPS {
         let mut wal = process.open(group).unwrap();
         wal.join_journal(journal.clone()).unwrap();

@@ -24,6 +24,7 @@ use littleraft::internal::{Clocks, Host, RealHost, Task, TaskKind};
 use littleraft_core::Instant;
 use tracing::{Instrument, Span};
 
+pub(crate) use self::pool::request_blocking;
 use self::pool::{Kind, Pool};
 use self::timers::Timers;
 pub(crate) use self::wakeups::defer_wakeups;
@@ -139,7 +140,7 @@ impl Host for SharedHost {
             }
             TaskKind::Apply => runtime.apply.spawn(task),
             TaskKind::Log => runtime.own_raft().spawn_movable(&runtime.disk, task),
-            TaskKind::Journal => runtime.journal.spawn(task),
+            TaskKind::SharedSync => runtime.journal.spawn(task),
             _ => runtime.disk.spawn(task),
         }
         Ok(())
@@ -147,10 +148,6 @@ impl Host for SharedHost {
 
     fn has_threads(&self) -> bool {
         true
-    }
-
-    fn request_blocking(&self) -> bool {
-        pool::request_blocking()
     }
 }
 

@@ -36,7 +36,7 @@ thread_local! {
 
 /// Moves a task from [`Pool::spawn_movable`] to its other pool, if it yields now. Returns `false` if
 /// it is there already.
-pub(super) fn request_blocking() -> bool {
+pub(crate) fn request_blocking() -> bool {
     WANTS_TO_BLOCK.set(ROUNDS_OF.get() != 0);
     WANTS_TO_BLOCK.get()
 }

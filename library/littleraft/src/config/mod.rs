@@ -2,7 +2,6 @@
 
 pub(crate) mod addresses;
 pub(crate) mod join;
-pub(crate) mod tuning;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -130,8 +130,13 @@ fn start_empty<M: RawStateMachine>(
         hosts.start_replica(id, group, app, builder.state_dir(state_dir))
     };
     let disk = Arc::new(hosts.get(id).hardware.disk.clone());
-    let platform =
-        Platform { host, disk: Some(disk), max_descriptors: u64::MAX, trim_bytes: TRIM_BYTES };
+    let platform = Platform {
+        host,
+        request_blocking: Arc::new(|| false),
+        disk: Some(disk),
+        max_descriptors: u64::MAX,
+        trim_bytes: TRIM_BYTES,
+    };
     Groups::start_on(&Options::new(id, address(id), LOG_DIR), platform, listen, start_group)
 }
 

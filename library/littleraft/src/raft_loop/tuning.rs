@@ -1,8 +1,16 @@
 //! Limits that applications cannot change.
 
+use std::sync::Arc;
+
 use littleraft_core::message::InstallSnapshot;
 use littleraft_core::{Config, Timing};
-use littleraft_wal::Options;
+use littleraft_wal::{Options, Wal};
+
+use crate::runtime::host::Host;
+use crate::storage::log_store::{LogStore, OwnLog};
+
+/// Turns an open log into the store of a running member.
+pub type NewLogStore = Box<dyn Fn(Wal, Arc<dyn Host>) -> Box<dyn LogStore> + Send>;
 
 /// Limits that a simulator lowers so that short runs reach them, and that `littleraft-groups`
 /// lowers so that many replicas fit into one process.
@@ -11,6 +19,10 @@ pub struct Tuning {
     pub raft: Box<dyn Fn(Config) -> Config + Send>,
     /// Adjusts the options of the log.
     pub wal: Box<dyn Fn(Options) -> Options + Send>,
+    /// Decides how the log is synced.
+    pub log_store: NewLogStore,
+    /// Whether the log is on the same disk as those of other replicas.
+    pub is_on_common_disk: bool,
     /// The maximum size of a snapshot chunk, in bytes.
     pub max_chunk_bytes: usize,
     /// The number of sessions beyond which one is evicted. It must be the same on every replica.
@@ -31,6 +43,8 @@ impl Default for Tuning {
         Self {
             raft: Box::new(|config| config),
             wal: Box::new(|options| options),
+            log_store: Box::new(|wal, host| Box::new(OwnLog { wal, host })),
+            is_on_common_disk: false,
             max_chunk_bytes: InstallSnapshot::DATA_BYTES_MAX,
             max_sessions: 4_096,
             initial_timing: None,

@@ -1,0 +1,53 @@
+//! The log worker's only access to the log, which decides where that worker may block.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use littleraft_core::Write;
+use littleraft_wal::{Appended, Error as WalError, Wal};
+
+use crate::runtime::host::{Host, Work};
+
+/// The outcome of an operation on a [`LogStore`].
+pub type Stored<'a, T> = BoxFuture<'a, Result<T, WalError>>;
+
+/// The log of a running member.
+pub trait LogStore: Send {
+    /// Makes the writes durable, as [`Wal::append`] does. If they `may_share` a file with other
+    /// logs, the cluster could repair this replica after the loss of that file.
+    fn append<'a>(&'a mut self, writes: &'a [&'a Write], may_share: bool) -> Stored<'a, Appended>;
+
+    /// Returns the files of the log, on which the caller may block until it next waits.
+    fn files(&mut self) -> BoxFuture<'_, &mut Wal>;
+
+    /// Prepares a periodic checkpoint, and fails if the log has been closed.
+    fn checkpoint(&mut self) -> Stored<'_, ()>;
+
+    /// Makes the data directory complete, and records the end of the log.
+    fn close(&mut self) -> Stored<'_, ()>;
+}
+
+/// A log that syncs its own files, on a thread of its own.
+pub(crate) struct OwnLog {
+    pub(crate) wal: Wal,
+    pub(crate) host: Arc<dyn Host>,
+}
+
+impl LogStore for OwnLog {
+    fn append<'a>(&'a mut self, writes: &'a [&'a Write], _: bool) -> Stored<'a, Appended> {
+        self.host.take_time_for(Work::Sync).map(|()| self.wal.append(writes)).boxed()
+    }
+
+    fn files(&mut self) -> BoxFuture<'_, &mut Wal> {
+        async { &mut self.wal }.boxed()
+    }
+
+    fn checkpoint(&mut self) -> Stored<'_, ()> {
+        async { self.wal.append(&[]).map(drop) }.boxed()
+    }
+
+    fn close(&mut self) -> Stored<'_, ()> {
+        async { self.wal.checkpoint() }.boxed()
+    }
+}
