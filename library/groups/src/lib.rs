@@ -77,6 +77,7 @@
 //! | `directory` | The files of a host. |
 //! | `departure` | The record of a group that has left a host. |
 //! | `limits` | The resource limits per group and per process. |
+//! | `turns` | Spreads snapshots and comparisons over time. |
 //! | `locks` | A lock for each group. |
 //! | `platform` | What the test cluster replaces. |
 //! | `options` | The settings. |
@@ -102,6 +103,7 @@ mod platform;
 mod replicas;
 mod runtime;
 mod transport;
+mod turns;
 mod upgrade;
 
 pub use self::error::Error;
@@ -111,6 +113,7 @@ pub use self::options::Options;
 /// The interfaces for the test cluster. These items may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::limits::Limits;
     pub use crate::platform::Platform;
     pub use crate::transport::{Endpoint, Network};
 }

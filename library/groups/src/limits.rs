@@ -1,18 +1,15 @@
 //! The resource limits per group and per process.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_lock::Semaphore;
-use futures_util::FutureExt;
 use littleraft::config::Timing;
-use littleraft::internal::{Budget, SharedLimits, SnapshotPermit, Tuning};
+use littleraft::internal::{Budget, Host, Tuning};
 use littleraft_core::Config;
-use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::options::Options;
+use crate::turns::HostTurns;
 
 /// The timeouts of a group can be long, because the transport detects the failure of a host.
 pub(crate) const TIMING: Timing =
@@ -24,6 +21,8 @@ const INITIAL_TIMING: Timing =
 
 /// The size of a group's cache of committed entries, its write buffer and its first segment.
 const BUFFER_BYTES: usize = 128 << 10;
+/// The size of a full segment.
+const SEGMENT_BYTES: u64 = 4 << 20;
 /// The size of the entries that may be in flight to one follower, or to the leader. All groups
 /// share the connection, so they wait for these entries too.
 const IN_FLIGHT_BYTES: usize = 1 << 20;
@@ -33,45 +32,53 @@ const GROUP_DESCRIPTORS: u64 = 16;
 /// The descriptors that are left for connections, snapshots and the application.
 const RESERVED_DESCRIPTORS: u64 = 256;
 
-/// Returns the limits of one group.
-pub(crate) fn tuning() -> Tuning {
-    Tuning {
-        raft: Box::new(|config| Config {
-            max_in_flight_bytes: IN_FLIGHT_BYTES,
-            max_cache_bytes: config.max_cache_bytes.min(BUFFER_BYTES),
-            ..config
-        }),
-        wal: Box::new(|options| littleraft_wal::Options {
-            first_segment_bytes: BUFFER_BYTES as u64,
-            buffer_bytes: BUFFER_BYTES,
-            tail_bytes: BUFFER_BYTES,
-            ..options
-        }),
-        is_on_common_disk: true,
-        initial_timing: Some(INITIAL_TIMING),
-        interval_factor: 10,
-        detects_slow_leader: false,
-        ..Tuning::default()
-    }
+/// The limits of the process, which apply in addition to those of each replica.
+pub struct Limits {
+    requests: Arc<Budget>,
+    messages: Arc<Budget>,
+    turns: Arc<HostTurns>,
 }
 
-/// Returns the limits of the process.
-pub(crate) fn shared_limits(options: &Options) -> Arc<SharedLimits> {
-    // Saves and each recipient have their own permits, so that a hung host delays no other.
-    let semaphores = Mutex::new(BTreeMap::<_, Arc<Semaphore>>::new());
-    let count = options.concurrent_snapshots;
-    Arc::new(SharedLimits {
-        requests: Budget::new(options.pending_bytes),
-        messages: Budget::new(options.pending_bytes),
-        snapshot_permit: Box::new(move |recipient| {
-            let mut semaphores = semaphores.lock();
-            let permits =
-                semaphores.entry(recipient).or_insert_with(|| Semaphore::new(count).into());
-            permits.acquire_arc().map(|permit| Box::new(permit) as SnapshotPermit).boxed()
-        }),
-        unsaved: Arc::default(),
-        next_comparison: Mutex::default(),
-    })
+littleraft_core::impl_debug!(Limits { requests, messages });
+
+impl Limits {
+    /// Creates the limits of a host whose timers are those of `host`.
+    pub fn new(options: &Options, host: Arc<dyn Host>) -> Self {
+        Self {
+            requests: Budget::new(options.pending_bytes),
+            messages: Budget::new(options.pending_bytes),
+            turns: Arc::new(HostTurns::new(host, options.concurrent_snapshots)),
+        }
+    }
+
+    /// Returns the limits of one group.
+    pub fn tuning(&self) -> Tuning {
+        Tuning {
+            raft: Box::new(|config| Config {
+                max_in_flight_bytes: IN_FLIGHT_BYTES,
+                max_cache_bytes: config.max_cache_bytes.min(BUFFER_BYTES),
+                ..config
+            }),
+            wal: Box::new(|options| littleraft_wal::Options {
+                first_segment_bytes: BUFFER_BYTES as u64,
+                buffer_bytes: BUFFER_BYTES,
+                tail_bytes: BUFFER_BYTES,
+                // A ballast for each of a thousand groups would itself fill the disk.
+                ballast_bytes: 0,
+                ..options
+            }),
+            is_on_common_disk: true,
+            segment_bytes: SEGMENT_BYTES,
+            turns: self.turns.clone(),
+            request_budget: Some(self.requests.clone()),
+            message_budget: Some(self.messages.clone()),
+            is_created_on_request: true,
+            initial_timing: Some(INITIAL_TIMING),
+            interval_factor: 10,
+            detects_slow_leader: false,
+            ..Tuning::default()
+        }
+    }
 }
 
 /// Checks that this many groups fit into the process's `limit` of open files, so that a new group

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::{GroupSettings, SharedLimits, Tuning};
+use littleraft::internal::{GroupSettings, Tuning};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::departure::{Departure, End, Notice};
 use crate::directory::Directory;
 use crate::error::Error;
-use crate::limits;
+use crate::limits::{self, Limits};
 use crate::locks::Locks;
 use crate::node::Node;
 use crate::options::Options;
@@ -38,7 +38,7 @@ pub(crate) struct Replicas<M: RawStateMachine> {
     pub(crate) listeners: Listeners,
     /// Passes the events of all groups to the leaders and to those listeners.
     observer: Arc<dyn Fn(u64, &Event) + Send + Sync>,
-    limits: Arc<SharedLimits>,
+    limits: Limits,
     platform: Platform,
     start: Start<M>,
     locks: Locks,
@@ -62,11 +62,11 @@ impl<M: RawStateMachine> Replicas<M> {
         });
         Self {
             options: options.clone(),
+            limits: Limits::new(options, node.host.clone()),
             node,
             directory,
             listeners,
             observer,
-            limits: limits::shared_limits(options),
             platform,
             start,
             locks: Locks::default(),
@@ -299,11 +299,10 @@ impl<M: RawStateMachine> Replicas<M> {
     fn configure(&self, group: u64, builder: Builder<M>) -> Builder<M> {
         let settings = GroupSettings {
             host: self.node.host.clone(),
-            limits: self.limits.clone(),
             tuning: Tuning {
                 initial_release: self.node.release(),
                 log_store: self.node.journal.log_store(self.platform.request_blocking.clone()),
-                ..limits::tuning()
+                ..self.limits.tuning()
             },
             data_dir: self.directory.data_dir(group),
             disk: self.platform.disk.clone(),

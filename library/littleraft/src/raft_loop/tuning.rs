@@ -1,4 +1,4 @@
-//! Limits that applications cannot change.
+//! The settings that applications cannot change.
 
 use std::sync::Arc;
 
@@ -7,13 +7,15 @@ use littleraft_core::{Config, Timing};
 use littleraft_wal::{Options, Wal};
 
 use crate::runtime::host::Host;
+use crate::runtime::limit::Budget;
+use crate::runtime::turns::{Alone, Turns};
 use crate::storage::log_store::{LogStore, OwnLog};
 
 /// Turns an open log into the store of a running member.
 pub type NewLogStore = Box<dyn Fn(Wal, Arc<dyn Host>) -> Box<dyn LogStore> + Send>;
 
-/// Limits that a simulator lowers so that short runs reach them, and that `littleraft-groups`
-/// lowers so that many replicas fit into one process.
+/// Limits that a simulator lowers so that short runs reach them, and everything that
+/// `littleraft-groups` replaces so that many replicas fit into one process.
 pub struct Tuning {
     /// Adjusts the configuration of the core.
     pub raft: Box<dyn Fn(Config) -> Config + Send>,
@@ -23,6 +25,16 @@ pub struct Tuning {
     pub log_store: NewLogStore,
     /// Whether the log is on the same disk as those of other replicas.
     pub is_on_common_disk: bool,
+    /// The size of a full segment, unless the application sets it.
+    pub segment_bytes: u64,
+    /// Decides when the replica may do expensive work.
+    pub turns: Arc<dyn Turns>,
+    /// The memory of pending commands and reads, if other replicas use it too.
+    pub request_budget: Option<Arc<Budget>>,
+    /// The same for received messages. It is separate, because requests wait for messages.
+    pub message_budget: Option<Arc<Budget>>,
+    /// Whether the cluster is only bootstrapped on request, which may correct its initial members.
+    pub is_created_on_request: bool,
     /// The maximum size of a snapshot chunk, in bytes.
     pub max_chunk_bytes: usize,
     /// The number of sessions beyond which one is evicted. It must be the same on every replica.
@@ -45,6 +57,11 @@ impl Default for Tuning {
             wal: Box::new(|options| options),
             log_store: Box::new(|wal, host| Box::new(OwnLog { wal, host })),
             is_on_common_disk: false,
+            segment_bytes: Options::default().segment_bytes,
+            turns: Arc::new(Alone),
+            request_budget: None,
+            message_budget: None,
+            is_created_on_request: false,
             max_chunk_bytes: InstallSnapshot::DATA_BYTES_MAX,
             max_sessions: 4_096,
             initial_timing: None,

@@ -1,5 +1,7 @@
 //! Makes the applied state durable, by syncing it or by saving a snapshot.
 
+use std::mem::discriminant;
+
 use futures_util::FutureExt;
 use littleraft_core::LogId;
 
@@ -11,7 +13,7 @@ use crate::config::Config;
 use crate::error::{ReadError, StopReason};
 use crate::runtime::host::{TaskKind, or};
 use crate::runtime::pending::Responder;
-use crate::runtime::shared_limits::SnapshotPermit;
+use crate::runtime::turns::{Chore, Turn};
 use crate::state_machine::raw::RawStateMachine;
 use crate::state_machine::replicated::ReplicatedState;
 use crate::storage::Storage;
@@ -109,19 +111,18 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Saves a snapshot if one is due, as soon as the process has room for it. `permit` is the
-    /// result of an earlier wait.
-    fn save_snapshot_if_due(&mut self, free_bytes: Option<u64>, permit: Option<SnapshotPermit>) {
+    /// Saves a snapshot if one is due, as soon as it is this replica's turn. `turn` is the result
+    /// of an earlier wait.
+    fn save_snapshot_if_due(&mut self, free_bytes: Option<u64>, turn: Option<Turn>) {
+        let paused_at = self.comparisons.divergence.map(|found| found.ours.index);
         if let Checkpoints::Snapshots(policy) = &mut self.checkpoints
             && !self.workers.cancellation.is_cancelled()
-            && policy.poll(free_bytes, self.comparisons.divergence.map(|found| found.ours.index))
+            && let Some(chore) = policy.poll(free_bytes, paused_at)
+            && let Some(turn) = turn.or_else(|| self.take_turn(chore))
+            && let Checkpoints::Snapshots(policy) = &mut self.checkpoints
         {
-            let permit = permit.or_else(|| self.workers.snapshot_permit(None).now_or_never());
-            let Some(permit) = permit else {
-                return self.wait_for_permit();
-            };
             let queue = self.queue.sender();
-            policy.save(&self.state, permit, move |result| {
+            policy.save(&self.state, turn, move |result| {
                 queue.send(ApplyWork::call(None, |applier| {
                     applier.update_snapshot_policy(|policy| policy.finish_save(result));
                 }));
@@ -129,19 +130,26 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Another worker waits, so that entries are applied in the meantime.
-    fn wait_for_permit(&mut self) {
-        let queue = self.queue.sender();
-        let workers = self.workers.clone();
+    /// Returns the turn if it has come. Otherwise, another worker waits for it, so that entries are
+    /// applied in the meantime.
+    fn take_turn(&mut self, chore: Chore) -> Option<Turn> {
+        let kind = discriminant(&chore);
+        if self.awaited_turns.contains(&kind) {
+            return None;
+        }
+        let mut turn = self.workers.turns.take(chore);
+        if let Some(turn) = (&mut turn).now_or_never() {
+            return Some(turn);
+        }
+        let (queue, cancellation) = (self.queue.sender(), self.workers.cancellation.clone());
         let wait = async move {
-            let cancelled = workers.cancellation.cancelled().map(|()| None);
-            let permit = or(workers.snapshot_permit(None).map(Some), cancelled).await;
-            queue.send(ApplyWork::call(None, |applier| {
-                applier.is_waiting_for_permit = false;
-                applier.save_snapshot_if_due(applier.log.free_bytes(), permit);
+            let turn = or(turn.map(Some), cancellation.cancelled().map(|()| None)).await;
+            queue.send(ApplyWork::call(None, move |applier| {
+                applier.awaited_turns.retain(|awaited| *awaited != kind);
+                applier.save_snapshot_if_due(applier.log.free_bytes(), turn);
             }));
         };
-        self.is_waiting_for_permit =
-            self.is_waiting_for_permit || self.workers.spawn(TaskKind::Maintenance, wait).is_ok();
+        self.awaited_turns.extend(self.workers.spawn(TaskKind::Maintenance, wait).map(|()| kind));
+        None
     }
 }

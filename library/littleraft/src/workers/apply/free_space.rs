@@ -1,4 +1,4 @@
-//! Caches the free disk space of a group, whose slices are too small for a system call each.
+//! Caches the free disk space, because most slices are too small for a system call each.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use littleraft_wal::Reader;
 
 use crate::workers::Workers;
 
-/// The applied bytes, or else the time, after which a group reads the free space again.
+/// The applied bytes, or else the time, after which the free space is read again.
 const BYTES_MAX: usize = 64 << 10;
 const AGE_MAX: Duration = Duration::from_secs(5);
 
@@ -20,9 +20,6 @@ pub(super) struct FreeSpace {
 impl FreeSpace {
     /// Returns the free space, after another `bytes` of entries have been applied.
     pub(super) fn after(&mut self, bytes: usize, log: &Reader, workers: &Workers) -> Option<u64> {
-        if !workers.is_shared() {
-            return log.free_bytes();
-        }
         let now = workers.host.coarse_uptime();
         self.applied_bytes += bytes;
         if now >= self.valid_until || self.applied_bytes >= BYTES_MAX {

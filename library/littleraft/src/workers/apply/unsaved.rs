@@ -3,7 +3,6 @@
 //! The next start may be that of a release whose `apply` gives the logged commands another meaning.
 //! A snapshot therefore follows each change, within a budget, and precedes a graceful stop.
 
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use littleraft_core::Instant;
@@ -28,34 +27,22 @@ pub(super) const STOP_BYTES_MAX: usize = 256 << 20;
 pub(super) struct UnsavedChanges {
     /// The index of the last change that has been recorded.
     last: u64,
-    first: Option<FirstChange>,
+    /// The time of the first one.
+    since: Option<Instant>,
     /// The delay that the outcome of the last snapshot requires.
     min_delay: Duration,
-    /// Counts the replicas of the process that have unsaved changes, plus one.
-    process: Weak<()>,
-}
-
-struct FirstChange {
-    at: Instant,
-    /// The number of replicas that had unsaved changes at that time, including this one.
-    replicas: u32,
-    _counted: Option<Arc<()>>,
 }
 
 impl UnsavedChanges {
-    /// `process` is set if other replicas share this one's disk.
-    pub(super) fn new(process: Option<&Arc<()>>) -> Self {
-        let process = process.map(Arc::downgrade).unwrap_or_default();
-        Self { last: 0, first: None, min_delay: DELAY_MIN, process }
+    pub(super) fn new() -> Self {
+        Self { last: 0, since: None, min_delay: DELAY_MIN }
     }
 
     /// Records the index of the last change, and returns whether it is the first unsaved one.
     pub(super) fn record_change(&mut self, index: u64, now: impl FnOnce() -> Instant) -> bool {
-        let is_first = index > self.last && self.first.is_none();
+        let is_first = index > self.last && self.since.is_none();
         if is_first {
-            let replicas = self.process.strong_count().max(1) as u32;
-            self.first =
-                Some(FirstChange { at: now(), replicas, _counted: self.process.upgrade() });
+            self.since = Some(now());
         }
         self.last = index;
         is_first
@@ -69,13 +56,16 @@ impl UnsavedChanges {
 
     /// Records that a snapshot includes all changes so far.
     pub(super) fn clear(&mut self) {
-        self.first = None;
+        self.since = None;
     }
 
     /// Returns the time of the first unsaved change, and the delay for a state of `bytes`.
     pub(super) fn delay(&self, bytes: usize) -> Option<(Instant, Duration)> {
-        let first = self.first.as_ref()?;
-        let cost = DELAY_PER_SNAPSHOT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
-        Some((first.at, self.min_delay.max(cost * first.replicas)))
+        Some((self.since?, self.min_delay.max(cost(bytes))))
     }
+}
+
+/// Returns the time for which a snapshot of `bytes` uses up the budget.
+pub(super) fn cost(bytes: usize) -> Duration {
+    DELAY_PER_SNAPSHOT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
 }
