@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use littleraft::internal::{
-    Host, RealHost, StopMarker, check_stored_release, newest_membership, to_cluster_time,
+    Host, Markers, RealHost, check_stored_release, newest_membership, to_cluster_time,
 };
 use littleraft::raw::DurableStateMachine;
 use littleraft_core::{
@@ -299,7 +299,7 @@ impl LockedDirectory {
             // The replica has not even received the initial state.
             return Err(Cause::NoReplica { dir }.into());
         }
-        StopMarker { disk: self.env.disk.clone(), dir }.check_survivor().map_err(Cause::Blocked)?;
+        Markers { disk: self.env.disk.clone(), dir }.check_survivor().map_err(Cause::Blocked)?;
         self.check_machine(recovery)?;
         Ok(own)
     }

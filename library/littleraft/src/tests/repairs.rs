@@ -11,8 +11,8 @@ use super::fixture::{
 };
 use crate::error::{FatalCause, StartError, Unavailable};
 use crate::runtime::host::TaskKind;
+use crate::storage::markers::Markers;
 use crate::storage::repairer::MemberFile;
-use crate::storage::stop_marker::StopMarker;
 
 #[test]
 fn unusable_received_snapshot_is_repaired() {
@@ -107,10 +107,10 @@ fn unsearchable_directory_has_no_member_file() {
 #[test]
 fn inaccessible_stop_marker_is_not_treated_as_missing() {
     let disk = TestDisk::default();
-    let marker = StopMarker { disk: Arc::new(disk.clone()), dir: "/data".into() };
-    marker.check().unwrap();
+    let marker = Markers { disk: Arc::new(disk.clone()), dir: "/data".into() };
+    marker.check_start().unwrap();
     disk.fail_lookups(io::ErrorKind::Other);
-    let error = marker.check().unwrap_err();
+    let error = marker.check_start().unwrap_err();
     assert!(matches!(error, StartError::Io { .. }), "{error}");
 }
 

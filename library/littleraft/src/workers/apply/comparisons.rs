@@ -14,7 +14,7 @@ use crate::state_machine::replicated::ReplicatedState;
 use crate::state_machine::replicated::comparison::{Comparison, Verdict};
 use crate::state_machine::replicated::digests::{DigestCommand, DigestReport, Divergence};
 use crate::status::ApplyError;
-use crate::storage::pause_marker::PauseMarker;
+use crate::storage::markers::Markers;
 use crate::workers::{ComparisonNeed, Report};
 
 /// The maximum number of comparisons while the state is unchanged. A comparison is repeated in case
@@ -35,15 +35,20 @@ pub(crate) struct Comparisons {
     is_unstable: bool,
     /// Set while the replica is paused.
     pub(crate) divergence: Option<Divergence>,
-    file: PauseMarker,
+    markers: Markers,
+    directory_id: u64,
 }
 
 impl Comparisons {
     /// Continues the pause of an earlier run, unless comparisons are disabled. This may block.
-    pub(crate) fn open(file: PauseMarker, config: &Config) -> Result<Self, StartError> {
-        let mut divergence = file.read()?;
+    pub(crate) fn open(
+        markers: Markers,
+        directory_id: u64,
+        config: &Config,
+    ) -> Result<Self, StartError> {
+        let mut divergence = markers.read_pause(directory_id)?;
         if divergence.take_if(|_| config.digest_interval.is_none()).is_some() {
-            file.remove().map_err(StorageError::from)?;
+            markers.write_pause(directory_id, None).map_err(StorageError::from)?;
         }
         Ok(Self {
             own: None,
@@ -53,7 +58,8 @@ impl Comparisons {
             current: None,
             is_unstable: false,
             divergence,
-            file,
+            markers,
+            directory_id,
         })
     }
 
@@ -209,8 +215,8 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Pauses the replica or, with `None`, lets it serve again.
     fn set_divergence(&mut self, divergence: Option<Divergence>) {
-        let file = &self.comparisons.file;
-        if let Err(error) = divergence.map_or_else(|| file.remove(), |found| file.write(found)) {
+        let Comparisons { markers, directory_id, .. } = &self.comparisons;
+        if let Err(error) = markers.write_pause(*directory_id, divergence) {
             self.workers.warn(format!("cannot record whether the replica is paused: {error}"));
         }
         if divergence.is_none() {
