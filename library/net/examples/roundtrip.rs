@@ -10,8 +10,9 @@ use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use littleraft_core::message::{Body, Forward};
-use littleraft_core::{MemberId, Message, Proposal};
+use littleraft_core::{Codec, DecodeError, MemberId, Message, Proposal};
 use littleraft_net::{Handler, Options, Tcp};
 
 const ROUNDS: usize = 21;
@@ -27,15 +28,16 @@ struct Player {
 }
 
 impl Handler for Player {
-    fn deliver(&self, message: Message) {
+    fn deliver(&self, payload: Bytes) -> Result<(), DecodeError> {
+        let message = Message::from_bytes(payload)?;
         if let Some(done) = &self.done
             && self.remaining.fetch_sub(1, Ordering::Relaxed) == 1
         {
             let _ = done.send(());
-            return;
+        } else if let Some(tcp) = self.tcp.get() {
+            tcp.send(&self.peer, &message);
         }
-        let Some(tcp) = self.tcp.get() else { return };
-        tcp.send(&self.peer, &message);
+        Ok(())
     }
     fn unreachable(&self, _: &str, _: &std::io::Error) {}
 }

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use littleraft_core::{MemberId, Message};
+use littleraft_core::{Codec, DecodeError, MemberId, Message};
 use littleraft_net::{BindError, Handler, Options, Tcp};
 use littleraft_test_support::{free_address, until};
 
@@ -94,8 +94,9 @@ fn full_queue_drops_appends_and_reports_peer() {
     // A peer that completes the handshake and then stops reading, because its handler blocks.
     struct Blocking(parking_lot::Mutex<()>);
     impl Handler for Blocking {
-        fn deliver(&self, _: littleraft_core::Message) {
+        fn deliver(&self, _: Bytes) -> Result<(), DecodeError> {
             drop(self.0.lock());
+            Ok(())
         }
         fn unreachable(&self, _: &str, _: &io::Error) {}
     }
@@ -254,13 +255,13 @@ fn assert_urgent_overtakes(large: impl Fn(u64, Bytes) -> Message) {
     // the receiver is faster than the sender.
     struct Gate(Arc<Recorder>);
     impl Handler for Gate {
-        fn deliver(&self, message: Message) {
-            if number(&message) != URGENT {
+        fn deliver(&self, payload: Bytes) -> Result<(), DecodeError> {
+            if number(&Message::from_bytes(payload.clone())?) != URGENT {
                 self.0.wait("the urgent message", |record| {
                     (!record.messages.is_empty()).then_some(())
                 });
             }
-            self.0.deliver(message);
+            self.0.deliver(payload)
         }
         fn unreachable(&self, _: &str, _: &io::Error) {}
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft::transport::MessageClass;
-use littleraft_core::Message;
-use littleraft_net::{Handler, Reason, Rejection, Security, Side, Tcp, bind_member};
+use littleraft_core::DecodeError;
+use littleraft_net::{Handler, Rejection, Security, Side, Tcp, bind_member};
 
 use super::outbox::FRAME_BYTES;
 use super::{Endpoint, Network, peers};
@@ -41,12 +41,8 @@ impl Network for Tcp {
 struct Incoming(Arc<Endpoint>);
 
 impl Handler for Incoming {
-    fn deliver(&self, _: Message) {
-        unreachable!("`deliver_payload` should handle all frames");
-    }
-
-    fn deliver_payload(&self, payload: Bytes) -> Result<(), Reason> {
-        self.0.receive(&payload).map_err(Reason::Undecodable)
+    fn deliver(&self, payload: Bytes) -> Result<(), DecodeError> {
+        self.0.receive(&payload)
     }
 
     fn unreachable(&self, address: &str, error: &io::Error) {

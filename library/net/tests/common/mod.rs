@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, RequestHeader};
 use littleraft_core::{
-    ClusterTime, Entry, EntryKind, Index, LogId, MemberId, Message, ReadRound, RpcId, SnapshotMeta,
+    ClusterTime, Codec, DecodeError, Entry, EntryKind, Index, LogId, MemberId, Message, ReadRound,
+    RpcId, SnapshotMeta,
 };
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 use littleraft_test_support::Watchdog;
@@ -74,8 +75,10 @@ impl Recorder {
 }
 
 impl Handler for Recorder {
-    fn deliver(&self, message: Message) {
+    fn deliver(&self, payload: Bytes) -> Result<(), DecodeError> {
+        let message = Message::from_bytes(payload)?;
         self.update(|record| record.messages.push(message));
+        Ok(())
     }
     fn unreachable(&self, address: &str, error: &io::Error) {
         self.update(|record| record.unreachable.push((address.into(), error.to_string())));
