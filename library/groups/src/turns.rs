@@ -55,31 +55,16 @@ impl Turns for HostTurns {
     }
 }
 
-/// Shares time equally among the groups that want it, so that a large state delays only itself.
-/// It holds the end of each reservation.
+/// The time from which the next chore of one kind may start.
 #[derive(Default)]
-struct Pace(Mutex<Vec<Instant>>);
+struct Pace(Mutex<Instant>);
 
 impl Pace {
-    /// Returns when a chore that `cost`s this much time may start.
+    /// Returns the start of a chore, after which the next one waits for its `cost`.
     fn reserve(&self, now: Instant, cost: Duration) -> Instant {
-        let mut ends = self.0.lock();
-        ends.retain(|end| *end > now);
-        let start = now + cost * ends.len() as u32;
-        ends.push(start + cost);
+        let mut next = self.0.lock();
+        let start = now.max(*next);
+        *next = start + cost;
         start
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chores_are_spaced_by_their_own_cost() {
-        let (pace, now, second) = (Pace::default(), Instant::ZERO, Duration::from_secs(1));
-        let starts = [1000, 1, 1].map(|cost| pace.reserve(now, cost * second) - now);
-        assert_eq!(starts, [0, 1, 2].map(|seconds| seconds * second));
-        assert_eq!(pace.reserve(now + 1000 * second, second), now + 1000 * second);
     }
 }

@@ -19,7 +19,7 @@ use crate::platform::RequestBlocking;
 const JOIN_APPENDS: u32 = 8;
 
 pub(super) struct GroupLog {
-    /// Use it through [`LogStore::files`], except for what cannot block.
+    /// Only non-blocking operations may bypass [`LogStore::files`].
     wal: Wal,
     journal: Option<Arc<Journal>>,
     host: Arc<dyn Host>,

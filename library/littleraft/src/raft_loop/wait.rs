@@ -59,19 +59,17 @@ impl<M: RawStateMachine> RaftLoop<'_, M> {
     fn interest(&self, core: &Core) -> Interest {
         let timers = self.next_timer(core);
         core.timer_hold.expect_step(timers, core.now.monotonic);
-        let wants_progress = self.depends_on_progress(core);
-        // The end of a batch needs a step only if a command or a no-op follows it.
-        let batch_end = self.proposals.batch_deadline(core).and_then(|end| {
-            if wants_progress {
-                Some(end)
-            } else {
-                Some(self.proposals.send_at(&core.raft)?.max(end))
-            }
-        });
-        let is_collecting =
-            wants_progress && batch_end.is_some() && self.proposals.is_batch_in_flight();
-        let deadline = batch_end.into_iter().chain(timers).min();
-        Interest { deadline, wants_progress, wants_commands: !is_collecting }
+        let batch_end = self.proposals.batch_deadline(core);
+        if self.depends_on_progress(core) {
+            let deadline = batch_end.into_iter().chain(timers).min();
+            let wants_commands = batch_end.is_none() || !self.proposals.is_batch_in_flight();
+            return Interest { deadline, wants_progress: true, wants_commands };
+        }
+        // No command waits, so the end of a batch needs a step only if a no-op follows it.
+        let noop_at =
+            batch_end.zip(self.proposals.send_at(&core.raft)).map(|(end, at)| at.max(end));
+        let deadline = noop_at.into_iter().chain(timers).min();
+        Interest { deadline, wants_progress: false, wants_commands: true }
     }
 
     /// Returns whether a completed sync or an applied entry could lead to an output.

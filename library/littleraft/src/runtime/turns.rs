@@ -11,11 +11,12 @@ use littleraft_core::ReplicaId;
 pub enum Chore {
     /// Saving a snapshot.
     Save,
-    /// Saving a snapshot only because of the age of the changes. It is worth that much time.
+    /// Saving a snapshot only because of the age of the changes, and the time for which that uses
+    /// up the write budget.
     SaveChanges(Duration),
     /// Sending a snapshot to this replica.
     Send(ReplicaId),
-    /// Starting a comparison, for which the threads need this much time to make up.
+    /// Starting a comparison, and the cooldown that must follow it.
     Compare(Duration),
 }
 
@@ -28,7 +29,7 @@ pub trait Turns: Send + Sync {
     fn take(&self, chore: Chore) -> BoxFuture<'static, Turn>;
 }
 
-/// The turns of a replica that has no neighbors, and therefore never waits.
+/// The turns of a replica that is alone in its process, and therefore never waits.
 pub(crate) struct Alone;
 
 impl Turns for Alone {

@@ -14,11 +14,12 @@ pub type Stored<'a, T> = BoxFuture<'a, Result<T, WalError>>;
 
 /// The log of a running member.
 pub trait LogStore: Send {
-    /// Makes the writes durable, as [`Wal::append`] does. If they `may_share` a file with other
-    /// logs, the cluster could repair this replica after the loss of that file.
+    /// Makes the writes durable, as [`Wal::append`] does. They `may_share` a file with other logs
+    /// only if the cluster could repair this replica after the loss of that file.
     fn append<'a>(&'a mut self, writes: &'a [&'a Write], may_share: bool) -> Stored<'a, Appended>;
 
-    /// Returns the files of the log, on which the caller may block until it next waits.
+    /// Waits until the caller is on a thread that it may block, and returns the files of the log.
+    /// That holds until it next waits.
     fn files(&mut self) -> BoxFuture<'_, &mut Wal>;
 
     /// Prepares a periodic checkpoint, and fails if the log has been closed.

@@ -71,7 +71,7 @@ impl Markers {
     /// Fails if its start is blocked, or if it is paused, because no peer could end that pause.
     pub fn check_survivor(&self) -> Result<(), StartError> {
         self.check_start()?;
-        if self.read(REFUTED)?.is_some() {
+        if self.exists(REFUTED)? {
             return Err(StartError::Config(
                 "this replica is paused because its state has diverged; choose another survivor, \
                  or accept its state by deleting the file `refuted` in its data directory"
@@ -84,7 +84,10 @@ impl Markers {
     /// Returns the stored divergence, or removes an obsolete one. That of a corrupt file has no
     /// details.
     pub(crate) fn read_pause(&self, directory_id: u64) -> Result<Option<Divergence>, StartError> {
-        let Some(bytes) = self.read(REFUTED)? else { return Ok(None) };
+        if !self.exists(REFUTED)? {
+            return Ok(None);
+        }
+        let bytes = self.read(REFUTED).map_err(StorageError::from)?;
         Ok(match Pause::from_bytes(bytes.into()) {
             Ok(stored) if stored.directory_id == directory_id => Some(stored.divergence),
             Ok(_) => self.write(REFUTED, None).map(|()| None).map_err(StorageError::from)?,
@@ -98,7 +101,7 @@ impl Markers {
         })
     }
 
-    /// If a crash undoes the end of a pause, the reason for that end applies again.
+    /// Records a pause, or its end. If a crash undoes that end, its reason applies again.
     pub(crate) fn write_pause(
         &self,
         directory_id: u64,
@@ -112,7 +115,7 @@ impl Markers {
     /// before the log, because a repair would then move intact data aside.
     pub(crate) fn check_kind<M: RawStateMachine>(&self, data: &Storage) -> Result<(), StartError> {
         let saved = data.snapshot.as_ref().map_or(0, |snapshot| snapshot.position.index);
-        if self.read(DURABLE)?.is_some() == M::Kind::IS_DURABLE {
+        if self.exists(DURABLE)? == M::Kind::IS_DURABLE {
             return Ok(());
         } else if !M::Kind::IS_DURABLE && saved < data.restored.base.position.index {
             return Err(StartError::Config(format!(
@@ -131,15 +134,20 @@ impl Markers {
 
     /// The number in the file is only used in the message.
     fn check_absent(&self, name: &str, cause: fn(u64) -> FatalCause) -> Result<(), StartError> {
-        let Some(text) = self.read(name)? else { return Ok(()) };
+        if !self.exists(name)? {
+            return Ok(());
+        }
+        let text = self.read(name).unwrap_or_default();
         let reason = cause(String::from_utf8_lossy(&text).parse().unwrap_or(0)).into();
         Err(FatalCause::Blocked { reason, marker: self.dir.join(name) }.into())
     }
 
-    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, StartError> {
-        let path = self.dir.join(name);
-        let read = || self.disk.read_file(&path, FILE_BYTES_MAX).map_err(StorageError::from);
-        Ok(is_present(&*self.disk, &path)?.then(read).transpose()?)
+    fn exists(&self, name: &str) -> Result<bool, StartError> {
+        is_present(&*self.disk, &self.dir.join(name))
+    }
+
+    fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        self.disk.read_file(&self.dir.join(name), FILE_BYTES_MAX)
     }
 
     /// Replaces a file or, with `None`, removes it.

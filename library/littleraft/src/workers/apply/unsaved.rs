@@ -27,7 +27,7 @@ pub(super) const STOP_BYTES_MAX: usize = 256 << 20;
 pub(super) struct UnsavedChanges {
     /// The index of the last change that has been recorded.
     last: u64,
-    /// The time of the first one.
+    /// The time of the first unsaved change.
     since: Option<Instant>,
     /// The delay that the outcome of the last snapshot requires.
     min_delay: Duration,

@@ -130,11 +130,13 @@ impl Pacer {
         self.batch.end();
     }
 
-    /// Records a step of the Raft loop, and whether the last sent command `is_durable` here.
-    pub(super) fn record_step(&mut self, core: &Core, load: Load, is_durable: bool) {
-        if is_durable {
-            self.batch.record_sync(core.now.monotonic);
-        }
+    /// Records that the last sent command has been durable here since `at`.
+    pub(super) fn record_sync(&mut self, at: Instant) {
+        self.batch.record_sync(at);
+    }
+
+    /// Records a step of the Raft loop.
+    pub(super) fn record_step(&mut self, core: &Core, load: Load) {
         self.backlog.expire_window(core, load.sent, load.unsent);
     }
 
