@@ -26,18 +26,21 @@ use crate::error::Error;
 
 const FILE_BYTES_MAX: usize = 1 << 20;
 
+/// The directory of a host.
 #[derive(Clone)]
-pub(crate) struct Directory {
+pub struct Directory {
     disk: Arc<dyn Disk>,
     root: PathBuf,
 }
 
+littleraft_core::impl_debug!(Directory { root });
+
 impl Directory {
     /// Creates and locks the directory, and completes any interrupted removal.
-    pub(crate) fn open(
-        disk: Arc<dyn Disk>,
-        root: &Path,
-    ) -> Result<(Self, Box<dyn DiskLock>), Error> {
+    ///
+    /// # Errors
+    /// Fails if the directory is in use, or if the disk fails.
+    pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<(Self, Box<dyn DiskLock>), Error> {
         check_no_restore_nearby(&*disk, root)?;
         for dir in ["groups", "removed", "trash", "restored"].map(|name| root.join(name)) {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
@@ -89,6 +92,10 @@ impl Directory {
 
     pub(crate) fn data_dir(&self, group: u64) -> PathBuf {
         self.path("groups", group).join("data")
+    }
+
+    pub(crate) fn data_dirs(&self) -> Result<Vec<PathBuf>, Error> {
+        Ok(self.groups()?.into_iter().map(|group| self.data_dir(group)).collect())
     }
 
     pub(crate) fn contains(&self, group: u64) -> Result<bool, Error> {

@@ -136,7 +136,12 @@ impl<M: RawStateMachine> Groups<M> {
         let network = listen(endpoint.clone());
         endpoint.connect(network.map_err(|error| Error::io("cannot start the transport", error))?);
         let present = directory.groups()?;
-        let journal = HostJournal::start(host.clone(), directory.clone(), platform.trim_bytes);
+        let journal = HostJournal::start(
+            host.clone(),
+            directory.clone(),
+            Directory::data_dirs,
+            platform.trim_bytes,
+        );
         let node = Node::start(host.clone(), endpoint, journal, lock)?;
         let replicas = Replicas::new(options, node, directory, platform, Box::new(start));
         let handle = Handle(Arc::new(replicas));

@@ -110,9 +110,11 @@ pub use self::error::Error;
 pub use self::groups::{Groups, HostStatus};
 pub use self::options::Options;
 
-/// The interfaces for the test cluster. These items may change in any release.
+/// The interfaces for the test cluster and the simulator. These items may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::directory::Directory;
+    pub use crate::journal::HostJournal;
     pub use crate::limits::Limits;
     pub use crate::platform::Platform;
     pub use crate::transport::{Endpoint, Network};

@@ -232,7 +232,7 @@ impl<M: RawStateMachine> Replicas<M> {
             self.end_for_restore(group)?;
             self.directory.install_restored(group)?;
         }
-        self.node.journal.release(group)?;
+        self.node.journal.release(&self.directory.data_dir(group))?;
         Ok(link)
     }
 
@@ -257,7 +257,7 @@ impl<M: RawStateMachine> Replicas<M> {
         departure.addresses.sort_unstable();
         departure.addresses.dedup();
         self.directory.remove(group, &departure)?;
-        self.node.journal.discard(group);
+        self.node.journal.discard(&self.directory.data_dir(group));
         self.node.forget(group);
         self.awaited.lock().remove(&group);
         if departure.end.is_some() {

@@ -1,9 +1,11 @@
 //! Corruption of stored data.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use littleraft_testing::internal::disk::{SECTOR_BYTES, SimDisk};
 use littleraft_testing::internal::random::Random;
+
+use crate::host::group::HOST_DIR;
 
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +62,11 @@ impl Corruption {
             Some(if is_sector { start } else { at })
         })
     }
+}
+
+/// Returns all files but the journal, whose end looks like a torn write until its next checkpoint.
+pub(crate) fn replica_files(disk: &SimDisk) -> Vec<PathBuf> {
+    disk.paths().into_iter().filter(|path| !path.starts_with(HOST_DIR)).collect()
 }
 
 fn used_sector(bytes: &[u8], random: &mut Random) -> Option<usize> {

@@ -8,6 +8,7 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,26 +30,33 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
 /// The delay before a failed trim is repeated.
 const TRIM_BACKOFF: Duration = Duration::from_secs(5);
 
-pub(crate) struct HostJournal {
+/// Lists the data directories that may use the journal.
+pub type Logs = fn(&Directory) -> Result<Vec<PathBuf>, Error>;
+
+/// The journal of a host, from its start to its stop.
+pub struct HostJournal {
     host: Arc<dyn Host>,
     directory: Directory,
+    logs: Logs,
     /// Without a journal, each group syncs its own log.
     running: Option<Arc<Journal>>,
     replaying: Mutex<()>,
 }
 
+littleraft_core::impl_debug!(HostJournal { running });
+
 impl HostJournal {
     /// Replays the journal of the previous process, and starts a new one. A failure affects only
     /// the groups that need the old journal, which is then kept.
-    pub(crate) fn start(host: Arc<dyn Host>, directory: Directory, trim_bytes: usize) -> Self {
-        let running = replay(&directory, &*host)
+    pub fn start(host: Arc<dyn Host>, directory: Directory, logs: Logs, trim_bytes: usize) -> Self {
+        let running = replay(&directory, logs, &*host)
             .and_then(|()| create(&host, &directory, trim_bytes))
             .inspect_err(|error| tracing::warn!("{error}; each group syncs its own log"));
-        Self { host, directory, running: running.ok(), replaying: Mutex::new(()) }
+        Self { host, directory, logs, running: running.ok(), replaying: Mutex::new(()) }
     }
 
-    /// Returns what connects the log of a group to this journal.
-    pub(crate) fn log_store(&self, request_blocking: RequestBlocking) -> NewLogStore {
+    /// Returns a factory for the log stores of the groups.
+    pub fn log_store(&self, request_blocking: RequestBlocking) -> NewLogStore {
         let journal = self.running.clone();
         Box::new(move |wal, host| {
             Box::new(GroupLog::new(wal, journal.clone(), host, request_blocking.clone()))
@@ -56,35 +64,38 @@ impl HostJournal {
     }
 
     /// Lets the log of a stopped group open, or makes it corrupt if its journal is lost.
-    pub(crate) fn release(&self, group: u64) -> Result<(), Error> {
-        let (disk, dir) = (self.directory.disk(), self.directory.data_dir(group));
+    ///
+    /// # Errors
+    /// Fails if the disk fails.
+    pub fn release(&self, dir: &Path) -> Result<(), Error> {
+        let disk = self.directory.disk();
         // If the directory is unreadable, the replica reports that when it starts.
-        if !matches!(MarkedLog::open(&**disk, &dir), Ok(Some(_))) {
+        if !matches!(MarkedLog::open(&**disk, dir), Ok(Some(_))) {
             return Ok(());
         }
         let _replaying = self.replaying.lock();
         if self.running.is_none() {
-            replay(&self.directory, &*self.host)?;
+            replay(&self.directory, self.logs, &*self.host)?;
         }
         let release = |log: MarkedLog<'_>| log.release(self.running.as_deref());
-        let released = MarkedLog::open(&**disk, &dir).and_then(|log| log.map_or(Ok(()), release));
-        released.map_err(|error| Error::log("complete", &dir, error))
+        let released = MarkedLog::open(&**disk, dir).and_then(|log| log.map_or(Ok(()), release));
+        released.map_err(|error| Error::log("complete", dir, error))
     }
 
     /// Records that the directory of a group has been removed, so that its unwritten batches cannot
     /// prevent a trim.
-    pub(crate) fn discard(&self, group: u64) {
+    pub(crate) fn discard(&self, dir: &Path) {
         if let Some(journal) = &self.running {
-            journal.discard(&self.directory.data_dir(group));
+            journal.discard(dir);
         }
     }
 
     /// Leaves only ordinary data directories, even if a group has failed. No group may be running.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         if let Some(journal) = &self.running {
             journal.close();
         }
-        if let Err(error) = replay(&self.directory, &*self.host) {
+        if let Err(error) = replay(&self.directory, self.logs, &*self.host) {
             tracing::warn!("{error}; the next start replays the journal");
         }
     }

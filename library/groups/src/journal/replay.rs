@@ -6,6 +6,7 @@ use std::thread;
 use littleraft::internal::Host;
 use littleraft_wal::{Error as WalError, MarkedLog, StoredJournal};
 
+use super::Logs;
 use crate::directory::Directory;
 use crate::error::Error;
 
@@ -13,12 +14,12 @@ use crate::error::Error;
 const THREADS: usize = 16;
 
 /// Replays the journal, which must not be running. It is removed only once no log needs it.
-pub(super) fn replay(directory: &Directory, host: &dyn Host) -> Result<(), Error> {
+pub(super) fn replay(directory: &Directory, logs: Logs, host: &dyn Host) -> Result<(), Error> {
     if !directory.has_journal()? {
         return Ok(());
     }
     let (disk, dir) = (directory.disk(), directory.journal_dir());
-    let mut logs: Vec<_> = directory.groups()?.iter().map(|id| directory.data_dir(*id)).collect();
+    let mut logs = logs(directory)?;
     // An unreadable log may have a mark.
     logs.retain(|log| !matches!(MarkedLog::open(&**disk, log), Ok(None)));
     if logs.is_empty() {

@@ -1,6 +1,5 @@
 //! Interleaves the appends of several logs with the work of their journal, on a failing disk.
 
-use std::path::Path;
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
@@ -61,14 +60,19 @@ impl<'a> Process<'a> {
     ) -> Option<Self> {
         let (directory, _lock) = Directory::open(disk, root).ok()?;
         let host = Executor::new(seed, RealHost.now(), SimDisk::default()).host(|_| {});
-        let journal = HostJournal::start(Arc::new(WithoutTasks(host)), directory, SMALL_TRIM_BYTES);
+        let journal = HostJournal::start(
+            Arc::new(WithoutTasks(host)),
+            directory,
+            Directory::data_dirs,
+            SMALL_TRIM_BYTES,
+        );
         Some(Self { journal, acknowledged })
     }
 
     /// Opens a log, and checks that it has all acknowledged writes.
     fn open(&mut self, group: u64) -> Option<Wal> {
-        self.journal.release(group).ok()?;
         let directory = &self.journal.directory;
+        self.journal.release(&directory.data_dir(group)).ok()?;
         let options = Options { segment_bytes: 8 << 10, ..Options::default() };
         let identity = Identity { cluster: 1, replica: 1.into(), directory_id: group + 1 };
         let opened =

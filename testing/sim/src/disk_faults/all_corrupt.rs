@@ -10,6 +10,7 @@ use super::layout::await_voters;
 use super::volume::stop_host;
 use crate::clock::SECOND;
 use crate::driver::run_for;
+use crate::host::group::{HOST_DIR, complete_log};
 use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -24,6 +25,8 @@ pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Resu
     for id in world.host_ids() {
         stop_host(world, id);
         let disk = world.hosts[&id].disk.clone();
+        // A start would delete the journal of a log that has no manifest.
+        complete_log(&disk);
         let volume = world.volume(id).clone();
         saved.push((id, volume, disk.detach(&[MANIFEST]), finished_files(&disk)));
         world.volume(id).is_corrupt = true;
@@ -44,9 +47,11 @@ pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Resu
     await_voters(world, world.hosts.len())
 }
 
-/// Returns the contents of all files except unfinished snapshots, which any start may delete.
+/// Returns the contents of all files except the journal and unfinished snapshots, which any start
+/// may delete.
 fn finished_files(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = disk.contents();
     files.retain(|path, _| path.extension().is_none_or(|extension| extension != "tmp"));
+    files.retain(|path, _| !path.starts_with(HOST_DIR));
     files
 }

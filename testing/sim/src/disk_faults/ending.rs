@@ -10,6 +10,7 @@ use super::divergence::end_undetected_divergence;
 use super::volume::{return_volumes, stop_host, wipe_host};
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
+use crate::host::group::complete_log;
 use crate::report::Violation;
 use crate::scenarios::commits::check_commits;
 use crate::scenarios::settle::check_final_state;
@@ -120,6 +121,7 @@ pub(super) fn unrepaired_member(world: &World<'_, impl Simulated>) -> Option<u64
 /// Checks the files on a host's volume, whether or not its replica is running.
 fn check_stored_copy(world: &mut World<'_, impl Simulated>, id: u64) {
     let disk = Arc::new(world.hosts[&id].disk.copy());
+    complete_log(&disk);
     let stored = OfflineWal::read(disk, LOG_DIR.as_ref(), Options::default());
     let stored = stored.ok().flatten();
     let directory_id = stored.as_ref().map(|log| log.identity().directory_id);

@@ -8,7 +8,7 @@ use super::divergence::diverge;
 use super::volume::{mount, stop_host, take_volume, unmount, wipe_host};
 use crate::bootstrap::Bootstrap;
 use crate::clock::{MILLI, SECOND};
-use crate::corruption::Corruption;
+use crate::corruption::{Corruption, replica_files};
 use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Faults;
@@ -135,7 +135,7 @@ fn corrupt_file(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     }
     // A received snapshot may be the only local copy of acknowledged entries, and its loss
     // cannot be detected.
-    let mut paths = host.disk.paths();
+    let mut paths = replica_files(&host.disk);
     paths.retain(|path| path.extension().is_none_or(|extension| extension != "part"));
     // The checks take this file to mean that the replica is paused.
     paths.retain(|path| *path != pause_marker());
@@ -234,6 +234,7 @@ fn run_other_cluster<'w, M: Simulated>(world: &'w mut World<'_, M>, size: u64) -
         world.application.make,
         world.application.workload,
     );
+    other.settings.is_group = world.settings.is_group;
     for host in other.hosts.values_mut() {
         host.setup.store_interval = 1;
     }

@@ -1,6 +1,7 @@
 //! The host of a replica, with its clocks and its process.
 
 pub(crate) mod degradation;
+pub(crate) mod group;
 pub(crate) mod leader_tasks;
 pub(crate) mod log_reads;
 pub(crate) mod process;

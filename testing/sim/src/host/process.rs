@@ -10,6 +10,7 @@ use littleraft::status::Status;
 use littleraft::transport::Inbox;
 use littleraft_testing::internal::executor::Executor;
 
+use super::group::LogThread;
 use super::log_reads::LogReads;
 use super::recorder::Recorder;
 use crate::state_machine::Simulated;
@@ -54,6 +55,7 @@ pub(crate) struct Process<M: Simulated> {
     pub(crate) is_syncing: bool,
     pub(crate) is_applying: bool,
     pub(crate) is_stop_requested: bool,
+    pub(crate) log_thread: LogThread,
     pub(crate) log_reads: LogReads,
 }
 

@@ -2,7 +2,7 @@
 
 use littleraft_testing::internal::disk::{LOG_DIR, MANIFEST, SNAPSHOTS_DIR, STATE_DIR};
 
-use crate::corruption::Corruption;
+use crate::corruption::{Corruption, replica_files};
 use crate::fault::DataLoss;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -30,7 +30,7 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
     if running.checkpoint().is_err() {
         return;
     }
-    let path = world.random.pick(&host.disk.paths());
+    let path = world.random.pick(&replica_files(&host.disk));
     let corruption = if path.starts_with(LOG_DIR) {
         world.random.pick(&Corruption::ALL)
     } else {

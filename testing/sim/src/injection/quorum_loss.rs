@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::host::group::complete_log;
 use crate::host::system_time;
 use littleraft_admin::offline::Recovery;
 use littleraft_admin::offline::internal::{RecoveryEnv, recover_cluster_in};
@@ -61,6 +62,7 @@ pub(crate) fn survivor(world: &World<'_, impl Simulated>) -> Option<u64> {
 fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
     world.hosts[&id].disk.set_free_space(None);
     world.hosts[&id].disk.fail_reads(None);
+    complete_log(&world.hosts[&id].disk);
     let fails = world.random.chance_permille(500);
     if fails {
         let after = world.random.below(20);

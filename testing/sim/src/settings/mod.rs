@@ -21,6 +21,8 @@ const WITNESSES_SEED: u64 = 0x7769_746e_6573_7365;
 pub(crate) struct ClusterSettings {
     /// The random number generator that selects witnesses, if the run has any.
     pub(crate) witnesses: Option<Random>,
+    /// Whether each replica runs as a group does, which is the case for every fourth seed.
+    pub(crate) is_group: bool,
     /// How often durable state machines persist their state. See [`setup::Setup`].
     pub(crate) store_interval: u64,
     pub(crate) stores_commands: bool,
@@ -47,6 +49,7 @@ impl ClusterSettings {
         let mut witnesses = Random::new(seed ^ WITNESSES_SEED);
         Self {
             witnesses: witnesses.chance_permille(250).then_some(witnesses),
+            is_group: seed.is_multiple_of(4),
             store_interval,
             stores_commands,
             timing,

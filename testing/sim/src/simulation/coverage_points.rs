@@ -21,6 +21,8 @@ const COVERAGE_POINTS: &[&str] = &[
     "other partition committed during membership change",
     "read on a deposed leader in joint membership",
     "leader elected",
+    "journal synced",
+    "power failure during the replay of a journal",
     "follower returned without disrupting the leader",
     "failover without failed requests",
     "command applied in a later term than it was submitted",

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use littleraft_testing::internal::disk::{LOG_DIR, STATE_DIR, SimDisk};
 
 use self::layout::Layout;
+use crate::host::group::HOST_DIR;
 
 /// The directories on a volume.
-pub(crate) const DIRECTORIES: [&str; 2] = [LOG_DIR, STATE_DIR];
+pub(crate) const DIRECTORIES: [&str; 3] = [LOG_DIR, STATE_DIR, HOST_DIR];
 
 /// The state of the disk-fault mode.
 pub(crate) struct Disks {

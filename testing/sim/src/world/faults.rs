@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use littleraft_core::{Input, Timing};
-use littleraft_testing::internal::disk::SimDisk;
+use littleraft_testing::internal::disk::{Failure, SimDisk};
 
 use super::World;
 use crate::clock::{MILLI, SECOND};
 use crate::events::SimEvent;
 use crate::fault::Fault;
+use crate::host::process::Phase;
 use crate::host::stall::Stall;
 use crate::state_machine::Simulated;
 
@@ -56,7 +57,12 @@ impl<M: Simulated> World<'_, M> {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         host.process_at(self.now);
         if let Some(mut process) = host.process.take() {
-            process.executor.interrupt(&mut self.random);
+            if process.phase == Phase::Member {
+                process.executor.interrupt(&mut self.random);
+            } else {
+                // Its steps must be checked, so `poll_nonmember` interrupts those.
+                host.disk.fail_after(0, Failure::Power);
+            }
         }
         host.repair = None;
         if host.running.take().is_some() {

@@ -73,7 +73,7 @@ impl<M: Simulated> World<'_, M> {
         // compacted past each snapshot before its transfer completes.
         let limits_rate = self.faults.are_active && self.disks.is_none();
         match kind {
-            TaskKind::Raft => WAKEUP_MAX,
+            TaskKind::Raft | TaskKind::Lifecycle => WAKEUP_MAX,
             TaskKind::Log => factor * self.environment.sync_max,
             TaskKind::Apply if host.has_slow_machine() => 200 * MILLI,
             TaskKind::Apply => factor * 200 * MICRO,
@@ -113,7 +113,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Polls a task, and handles everything that it has done.
     pub(crate) fn run_task(&mut self, id: u64, task: TaskId) {
-        if self.process(id).phase != Phase::Member {
+        if self.process(id).phase != Phase::Member && task.kind == TaskKind::Lifecycle {
             return self.poll_nonmember(id, task);
         }
         if task.kind == TaskKind::ReadLog && !self.admit_read(id, task) {
@@ -124,7 +124,7 @@ impl<M: Simulated> World<'_, M> {
         }
         match task.kind {
             TaskKind::Apply => self.record_interruption(id, task),
-            TaskKind::MemberFile => self.check_old_data(id),
+            TaskKind::MemberFile | TaskKind::Lifecycle => self.check_old_data(id),
             _ => {}
         }
     }
@@ -138,18 +138,37 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn poll(&mut self, id: u64, task: TaskId) -> Vec<Record> {
         let now = self.now;
         let host = self.host(id);
+        let operations = host.disk.operations();
         let slowness = if host.has_slow_machine() { 700 } else { 50 };
         let process = host.process_at(now).expect("host should have a process");
+        let mut may_block = task.kind != TaskKind::Raft;
         match task.kind {
             TaskKind::Apply => {
                 process.is_applying = false;
                 process.executor.set_slowness(slowness);
             }
-            TaskKind::Log => process.is_syncing = false,
+            TaskKind::Log => {
+                process.is_syncing = false;
+                may_block = process.log_thread.begin_poll();
+            }
             _ => {}
         }
-        let _ = process.executor.poll(task);
-        process.recorder.take()
+        let has_ended = process.executor.poll(task).is_ready();
+        let mut records = process.recorder.take();
+        let has_used_disk = self.hosts[&id].disk.operations() != operations;
+        if has_used_disk && !may_block {
+            let text = format!("the {:?} task of {id} used the disk on a Raft thread", task.kind);
+            self.violate("Raft threads never block", text);
+        } else if has_used_disk && task.kind == TaskKind::SharedSync {
+            self.reach("journal synced");
+        }
+        // The checks need the outcome of the worker, which only the replica's own task reports.
+        if has_ended && task.kind == TaskKind::Lifecycle {
+            let replica =
+                self.process(id).executor.woken().find(|task| task.kind == TaskKind::Raft);
+            records.extend(replica.into_iter().flat_map(|task| self.poll(id, task)));
+        }
+        records
     }
 
     /// Handles an action of a process, unless an earlier one has ended that process.

@@ -44,12 +44,20 @@ impl<M: Simulated> World<'_, M> {
         host.clock.offset = self.random.below(1 << 40);
         let former = self.member_file(id).map(|file| file.members).unwrap_or_default();
         self.host(id).former_members = former.ids().map(|member| member.replica.0).collect();
+        if self.settings.is_group {
+            // The journal is replayed before the replica exists.
+            self.maybe_fail_power(id);
+        }
         self.host(id).process = Some(self.new_process(id));
+        if !self.hosts[&id].disk.cancel_power_failure() {
+            self.reach("power failure during the replay of a journal");
+            return self.stop_after_disk_failure(id, "simulated power failure");
+        }
         while let Some(process) = &mut self.host(id).process
             && matches!(process.phase, Phase::Created | Phase::Opening)
             && let Some(task) = process.executor.take_woken()
         {
-            self.poll_nonmember(id, task);
+            self.run_task(id, task);
         }
         self.schedule(id);
         if self.hosts[&id].setup.initializes {
