@@ -29,9 +29,20 @@ fn append(node: &mut Node, command: &str) -> u64 {
 fn only_a_large_command_wakes_a_collecting_leader() {
     let (mut cluster, leader, _) = start_collecting();
     let node = &mut cluster.nodes[leader];
+    assert_eq!(append(node, "starts the collection"), 0);
     assert_eq!(append(node, "small"), 0);
     assert_eq!(node.tasks.host.observed().steps, 0);
-    assert_eq!(append(node, &"x".repeat(8 << 10)), 2);
+    assert_eq!(append(node, &"x".repeat(8 << 10)), 3);
+}
+
+/// The followers do not reply, and the report of the sync waits for the second command.
+#[test]
+fn batch_ends_relative_to_its_sync_and_not_to_the_report() {
+    let (mut cluster, leader, _) = Cluster::start();
+    let node = &mut cluster.nodes[leader];
+    assert_eq!(append(node, "first"), 1);
+    node.advance(2 * TICK);
+    assert_eq!(append(node, "second"), 1);
 }
 
 #[test]
