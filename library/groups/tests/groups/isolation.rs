@@ -107,7 +107,8 @@ async fn groups_share_the_rate_of_snapshots_after_a_change() {
             events.iter().filter(|(_, event)| matches!(event, Event::SnapshotTaken { .. })).count()
         };
         write_all(&cluster, 1, "change").await;
-        sleep(10 * SECOND).await;
+        // Each group waits 5 s before it requests its turn.
+        sleep(15 * SECOND).await;
         assert!((180..=220).contains(&saved()), "{} snapshots", saved());
         sleep(6 * SECOND).await;
         assert_eq!(saved(), GROUPS as usize);

@@ -65,6 +65,8 @@ impl<M: Simulated> World<'_, M> {
         }
         // The shutdown may have outlasted the restart at the end of the fault phase.
         if !self.faults.are_active {
+            // Two starts for each failure would multiply while the replica cannot start.
+            self.queue.cancel(|event| matches!(event, SimEvent::Start(of) if *of == id));
             self.enqueue(MILLI, SimEvent::Start(id));
         }
     }
