@@ -198,7 +198,8 @@ fn cause(error: impl Error + 'static) -> String {
     causes.last().unwrap_or(error).to_string()
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(target_os = "linux")]
+#[cfg(test)]
 mod tests {
     use std::future::{Ready, ready};
     use std::task::{Context, Poll};
