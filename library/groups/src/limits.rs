@@ -16,8 +16,7 @@ pub(crate) const TIMING: Timing =
     Timing { heartbeat: Duration::from_secs(1), election: Duration::from_secs(3) };
 /// No host fails before the first election, so a start waits for this timeout. It can be short,
 /// because the voters that still have a leader reject a pre-vote.
-const INITIAL_TIMING: Timing =
-    Timing { heartbeat: Duration::from_millis(50), election: Duration::from_millis(200) };
+const FIRST_ELECTION: Duration = Duration::from_millis(200);
 
 /// The size of a group's cache of committed entries, its write buffer and its first segment.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -55,6 +54,7 @@ impl Limits {
     pub fn tuning(&self) -> Tuning {
         Tuning {
             raft: Box::new(|config| Config {
+                first_election: Some(FIRST_ELECTION),
                 max_in_flight_bytes: IN_FLIGHT_BYTES,
                 max_cache_bytes: config.max_cache_bytes.min(BUFFER_BYTES),
                 ..config
@@ -73,7 +73,6 @@ impl Limits {
             request_budget: Some(self.requests.clone()),
             message_budget: Some(self.messages.clone()),
             is_created_on_request: true,
-            initial_timing: Some(INITIAL_TIMING),
             interval_factor: 10,
             detects_slow_leader: false,
             ..Tuning::default()

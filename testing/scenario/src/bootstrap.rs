@@ -142,6 +142,7 @@ fn config(id: u64, words: &Words<'_>) -> Config {
     config.max_cache_bytes = limit("cache").unwrap_or(config.max_cache_bytes);
     config.max_apply_bytes = limit("apply").unwrap_or(config.max_apply_bytes);
     config.max_uncommitted_bytes = limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
+    config.first_election = words.option("first_election").map(time);
     config.witness = is_witness(id, words);
     let lease = words.option("lease").map(time);
     config.leases = lease.map(|max_duration| Leases { max_duration, drift: Duration::ZERO });

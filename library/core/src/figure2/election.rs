@@ -16,6 +16,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::extensions::timeouts;
 use crate::figure2::leader::Leader;
 use crate::figure2::server::{Server, ServerState};
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
@@ -168,7 +169,7 @@ impl Raft {
         // Figure 2, Leaders, rule 1: the first heartbeats are due immediately.
         server.heartbeat_timer.start(server.now);
         server.reads.restart(); // Thesis §6.4
-        server.timeouts.record_leader(); // Extension
+        server.timeouts.record_leader(server.now); // Extension
         self.state = ServerState::Leader(Leader::new(server));
     }
 }
@@ -178,7 +179,7 @@ impl Server {
     /// so that split votes are rare (Raft §5.2).
     pub(crate) fn reset_election_timer(&mut self) {
         let now = self.now;
-        let timeout = self.timeouts.next_election(self.config.timing, now);
+        let timeout = timeouts::next_election(self, now);
         // Extension: eligible replicas start their elections first.
         let minimum = timeout * if self.is_eligible_to_lead() { 1 } else { 2 };
         let deadline = now + minimum + self.random.duration_below(timeout);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use littleraft_core::Config;
 use littleraft_core::message::InstallSnapshot;
-use littleraft_core::{Config, Timing};
 use littleraft_wal::{Options, Wal};
 
 use crate::runtime::host::Host;
@@ -39,8 +39,6 @@ pub struct Tuning {
     pub max_chunk_bytes: usize,
     /// The number of sessions beyond which one is evicted. It must be the same on every replica.
     pub max_sessions: usize,
-    /// The timeouts until the first leader is known, if the configured ones are too long for that.
-    pub initial_timing: Option<Timing>,
     /// Multiplies the intervals between pings, checkpoints and repeated join requests.
     pub interval_factor: u32,
     /// Whether a slow leader transfers leadership, which needs about one ping per second.
@@ -64,7 +62,6 @@ impl Default for Tuning {
             is_created_on_request: false,
             max_chunk_bytes: InstallSnapshot::DATA_BYTES_MAX,
             max_sessions: 4_096,
-            initial_timing: None,
             interval_factor: 1,
             detects_slow_leader: true,
             initial_release: None,

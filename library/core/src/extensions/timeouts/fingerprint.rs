@@ -8,6 +8,7 @@ use crate::{Instant, Raft};
 pub(crate) fn normalize(raft: &mut Raft, origin: Origin) {
     let timeouts = &mut raft.server.timeouts;
     timeouts.estimator = Estimator::default();
+    timeouts.first_leader_at = None;
     if let Some((_, until)) = &mut timeouts.crash {
         origin.shift_deadline(until);
     }

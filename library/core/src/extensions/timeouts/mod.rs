@@ -46,6 +46,8 @@ pub(crate) struct Timeouts {
     leaderless_terms: u32,
     /// The peer that has crashed, and the time until which elections are retried quickly.
     crash: Option<(MemberId, Instant)>,
+    /// The time at which this replica first knew a leader.
+    first_leader_at: Option<Instant>,
 }
 
 impl Timeouts {
@@ -53,15 +55,21 @@ impl Timeouts {
         self.leaderless_terms = self.leaderless_terms.saturating_add(1);
     }
 
-    pub(crate) fn record_leader(&mut self) {
+    pub(crate) fn record_leader(&mut self, now: Instant) {
+        self.first_leader_at.get_or_insert(now);
         self.leaderless_terms = 0;
         self.crash = None;
     }
 
     /// Records a request from the leader. `newest` is its header unless it was overtaken, and
     /// `elapsed` is the time since the previous request.
-    pub(crate) fn follow_leader(&mut self, newest: Option<RequestHeader>, elapsed: Duration) {
-        self.record_leader();
+    pub(crate) fn follow_leader(
+        &mut self,
+        newest: Option<RequestHeader>,
+        now: Instant,
+        elapsed: Duration,
+    ) {
+        self.record_leader(now);
         if let Some(header) = newest {
             let round_trip = self.peer_round_trip.unwrap_or(Duration::MAX);
             self.estimator.adopt(header.timeout_estimate, elapsed);
@@ -92,15 +100,6 @@ impl Timeouts {
         self.with_backoff(self.estimator.timeout(timing))
     }
 
-    /// Returns the timeout for the election timer, which is shorter after a crash.
-    pub(crate) fn next_election(&self, timing: Timing, now: Instant) -> Duration {
-        if self.crashed_peer(now).is_none() {
-            return self.effective(timing);
-        }
-        let minimum = Duration::from_nanos(nanos(timing.election).div_ceil(CRASH_SPEEDUP));
-        self.with_backoff(self.estimate().max(minimum))
-    }
-
     /// Returns the peer whose crash was recorded recently.
     pub(crate) fn crashed_peer(&self, now: Instant) -> Option<MemberId> {
         let (peer, until) = self.crash?;
@@ -119,6 +118,20 @@ impl Timeouts {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
         (timeout * 2u32.pow(doublings)).min(TIMEOUT_MAX).max(timeout)
     }
+}
+
+/// Returns the timeout for the election timer, which is shorter after a crash and at the start.
+pub(crate) fn next_election(server: &Server, now: Instant) -> Duration {
+    let (timeouts, timing) = (&server.timeouts, server.config.timing);
+    let is_starting = || timeouts.first_leader_at.is_none_or(|at| now < at + timing.election);
+    let minimum = match server.config.first_election {
+        _ if timeouts.crashed_peer(now).is_some() => {
+            Duration::from_nanos(nanos(timing.election).div_ceil(CRASH_SPEEDUP))
+        }
+        Some(first) if server.leader.is_none() && is_starting() => first.min(timing.election),
+        _ => return timeouts.effective(timing),
+    };
+    timeouts.with_backoff(timeouts.estimate().max(minimum))
 }
 
 /// Measures the round trip of a vote request, unless a leader was elected without waiting for it.
@@ -146,7 +159,7 @@ pub(crate) fn schedule_early_election(server: &mut Server, crashed: MemberId, st
         *id != crashed && members.may_lead(*id) && (*id < server.config.id || !is_eligible)
     };
     let rank = members.voting_ids().filter(is_earlier).count() as u32;
-    let turn = server.timeouts.next_election(timing, start) / ROUND_TRIPS;
+    let turn = next_election(server, start) / ROUND_TRIPS;
     let detection = timing.election / DETECTION_SPEEDUP;
     server.election_timer.start(start + detection + rank * turn);
 }
