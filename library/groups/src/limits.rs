@@ -57,6 +57,7 @@ impl Limits {
                 first_election: Some(FIRST_ELECTION),
                 max_in_flight_bytes: IN_FLIGHT_BYTES,
                 max_cache_bytes: config.max_cache_bytes.min(BUFFER_BYTES),
+                caches_spare_entries: false,
                 ..config
             }),
             wal: Box::new(|options| littleraft_wal::Options {

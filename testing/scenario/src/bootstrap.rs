@@ -140,6 +140,7 @@ fn config(id: u64, words: &Words<'_>) -> Config {
     config.max_in_flight_bytes = limit("window_bytes").unwrap_or(config.max_in_flight_bytes);
     config.max_message_bytes = limit("message").unwrap_or(config.max_message_bytes);
     config.max_cache_bytes = limit("cache").unwrap_or(config.max_cache_bytes);
+    config.caches_spare_entries = words.option("spare") != Some("no");
     config.max_apply_bytes = limit("apply").unwrap_or(config.max_apply_bytes);
     config.max_uncommitted_bytes = limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
     config.first_election = words.option("first_election").map(time);

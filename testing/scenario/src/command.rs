@@ -5,7 +5,7 @@
 //! Setup
 //! cluster 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..]
 //!     [message=..] [cache=..] [uncommitted=..] [apply=..] [lease=10s] [restarted=yes]
-//!     [witnesses=3,5] [new=yes] [imported=5@1] [sync=auto] [first_election=40ms]
+//!     [witnesses=3,5] [new=yes] [imported=5@1] [sync=auto] [first_election=40ms] [spare=no]
 //!                            starts a cluster; with `leader`, the log's last entry is the
 //!                            leader's no-op; a `new` cluster has never had a leader, and its first
 //!                            member may have `imported` a state; with `sync=auto`, the writes
