@@ -45,6 +45,7 @@ mod platform;
 mod reader;
 mod real_disk;
 mod record;
+mod run;
 mod segment;
 mod snapshot;
 mod suffix;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::fs::IoError;
-use crate::log_state::Span;
 use crate::manifest::LogOffset;
+use crate::run::Span;
 use crate::segment::Segment;
 
 /// A batch stays here until it is durable in its segment.
@@ -47,12 +47,14 @@ impl Unwritten {
         self.batches.lock().as_ref().map_or(0, |batches| batches.bytes.len())
     }
 
-    /// Returns a part of a batch, unless its segment has that batch.
-    pub(crate) fn read(&self, span: Span) -> Option<Vec<u8>> {
+    /// Returns the end of `span` that its segment does not have yet.
+    pub(crate) fn read(&self, span: Span) -> Vec<u8> {
         let batches = self.batches.lock();
-        let batches = batches.as_ref().filter(|batches| batches.segment.number == span.segment)?;
-        let start = span.offset.checked_sub(batches.offset)? as usize;
-        Some(batches.bytes[start..][..span.bytes as usize].to_vec())
+        let batches = batches.as_ref().filter(|batches| batches.segment.number == span.segment);
+        batches.map_or_default(|Batches { offset, bytes, .. }| {
+            let [start, end] = [span.offset, span.end()].map(|at| at.saturating_sub(*offset));
+            bytes[start as usize..end as usize].to_vec()
+        })
     }
 
     /// Makes the batches durable in their segment.

@@ -115,3 +115,28 @@ fn segments_are_zero_filled_only_for_small_batches() {
     let [small, large] = [8 << 10, 64 << 10].map(amplification);
     assert!(small > 2.0 && large < 1.3, "{small}, {large}");
 }
+
+#[test]
+fn small_appends_share_their_place_in_the_index() {
+    let disk = Arc::<TestDisk>::default();
+    let open = || Wal::open(disk.clone(), DIR.as_ref(), Options::default(), &identity()).unwrap().0;
+    let (mut wal, mut writes, mut next) = (open(), Vec::new(), 1);
+    for batch in 1..=1000 {
+        // A batch has up to two writes of up to three entries, and sometimes replaces the last ones.
+        next -= if batch % 300 == 11 { 2 } else { 0 };
+        let start = writes.len();
+        for count in [batch % 4, batch % 5 % 3].into_iter().take(batch as usize % 3) {
+            writes.push(write(next, count, 1 + (batch + 289) / 300));
+            next += count;
+        }
+        wal.set_identity(&identity(), &writes[start..].iter().collect::<Vec<_>>()).unwrap();
+    }
+    let expected = model(&writes).tail;
+    let check = |wal: Wal| {
+        assert!(wal.shared.index.read().log.runs.len() < 10);
+        assert_eq!(wal.reader().read(1, u64::MAX, usize::MAX).unwrap(), expected);
+        assert_eq!(wal.reader().read(700, 702, usize::MAX).unwrap(), expected[699..702]);
+    };
+    check(wal);
+    check(open());
+}
