@@ -66,6 +66,7 @@ impl Limits {
                 tail_bytes: BUFFER_BYTES,
                 // A ballast for each of a thousand groups would itself fill the disk.
                 ballast_bytes: 0,
+                is_frugal: true,
                 ..options
             }),
             is_on_common_disk: true,

@@ -52,6 +52,12 @@ fn has_log(dir: Dir<'_>) -> Result<bool, IoError> {
     Ok(if_exists(dir.list())?.is_some_and(|names| names.iter().any(is_log)))
 }
 
+/// Returns whether [`store`] would write what the file already has.
+pub(crate) fn is_stored(dir: Dir<'_>, identity: &Identity) -> Result<bool, IoError> {
+    let file = IdentityFile { identity: *identity, is_complete: true };
+    Ok(dir.read_file(NAME, BYTES_MAX)? == file.to_record())
+}
+
 /// Durably replaces the file.
 pub(crate) fn store(dir: Dir<'_>, identity: &Identity) -> Result<(), IoError> {
     write(dir, *identity, true)

@@ -120,7 +120,13 @@ impl MemberFileWriter {
     }
 
     /// Updates the file in memory. If that ends a repair, the old data is deleted.
-    fn adopt(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+    fn adopt(&mut self, mut members: Membership, now: Duration) -> Vec<Event> {
+        // A join and a repair do not use the version, so a new one alone is not worth four fsyncs.
+        if let Some(MemberFile { members: old, .. }) = &self.file
+            && *old == (Membership { version: old.version, ..members.clone() })
+        {
+            members.version = old.version;
+        }
         let id = self.identity.member_id();
         let Some(own) = members.member(id.replica).filter(|_| members.contains(id)) else {
             return Vec::new();
