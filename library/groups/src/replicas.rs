@@ -232,7 +232,7 @@ impl<M: RawStateMachine> Replicas<M> {
             self.end_for_restore(group)?;
             self.directory.install_restored(group)?;
         }
-        self.node.journal.release(&self.directory.data_dir(group))?;
+        self.node.journal.prepare(&self.directory.data_dir(group))?;
         Ok(link)
     }
 
@@ -293,6 +293,12 @@ impl<M: RawStateMachine> Replicas<M> {
             (self.start)(group, builder).map_err(|source| Error::Start { group, source })
         });
         self.node.insert(group, &started)?;
+        // The offline tools need an ordinary directory.
+        if started.is_err()
+            && let Err(error) = self.node.journal.release(&self.directory.data_dir(group))
+        {
+            tracing::warn!("{error}");
+        }
         started
     }
 
@@ -301,7 +307,7 @@ impl<M: RawStateMachine> Replicas<M> {
             host: self.node.host.clone(),
             tuning: Tuning {
                 initial_release: self.node.release(),
-                log_store: self.node.journal.log_store(self.platform.request_blocking.clone()),
+                log: self.node.journal.log_source(self.platform.request_blocking.clone()),
                 ..self.limits.tuning()
             },
             data_dir: self.directory.data_dir(group),

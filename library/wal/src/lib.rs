@@ -13,7 +13,7 @@
 //! log, and `open.rs`, which opens it.
 //!
 //! - `record.rs`, `segment.rs` and `body.rs` define the encoding.
-//! - `log_state.rs` holds the in-memory state of the log.
+//! - `log_state.rs` holds the in-memory state of the log, and `run.rs` the places of its entries.
 //! - `crash_recovery/` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
 //! - `journal/` lets several logs share their fsyncs.

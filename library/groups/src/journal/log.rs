@@ -4,13 +4,14 @@
 //! an idle log stays out.
 
 use std::mem;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use littleraft::internal::{Host, LogStore, Stored, Work, yield_now};
-use littleraft_core::Write;
-use littleraft_wal::{Appended, Error as WalError, Journal, Wal};
+use littleraft::internal::{Host, LogSource, LogStore, Stored, Work, yield_now};
+use littleraft_core::{Identity, Write};
+use littleraft_wal::{Appended, Disk, Error as WalError, Journal, Options, RecoveredLog, Wal};
 
 use crate::platform::RequestBlocking;
 
@@ -18,7 +19,42 @@ use crate::platform::RequestBlocking;
 /// election and the creation of a group take fewer.
 const JOIN_APPENDS: u32 = 8;
 
-pub(super) struct GroupLog {
+pub(super) struct GroupSource {
+    pub(super) journal: Option<Arc<Journal>>,
+    pub(super) request_blocking: RequestBlocking,
+}
+
+impl LogSource for GroupSource {
+    fn open(
+        &self,
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+        new: &Identity,
+    ) -> Result<(Wal, RecoveredLog), WalError> {
+        match &self.journal {
+            Some(journal) => journal.open_log(disk, dir, options, new),
+            None => Wal::open(disk, dir, options, new),
+        }
+    }
+
+    fn complete(&self, dir: &Path) -> Result<(), WalError> {
+        self.journal.as_ref().map_or(Ok(()), |journal| journal.release(dir))
+    }
+
+    fn store(&self, wal: Wal, host: Arc<dyn Host>) -> Box<dyn LogStore> {
+        Box::new(GroupLog {
+            appends: if wal.is_in_journal() { JOIN_APPENDS } else { 0 },
+            has_appended_since_checkpoint: false,
+            wal,
+            journal: self.journal.clone(),
+            host,
+            request_blocking: self.request_blocking.clone(),
+        })
+    }
+}
+
+struct GroupLog {
     /// Only non-blocking operations may bypass [`LogStore::files`].
     wal: Wal,
     journal: Option<Arc<Journal>>,
@@ -30,16 +66,6 @@ pub(super) struct GroupLog {
 }
 
 impl GroupLog {
-    pub(super) fn new(
-        wal: Wal,
-        journal: Option<Arc<Journal>>,
-        host: Arc<dyn Host>,
-        request_blocking: RequestBlocking,
-    ) -> Self {
-        let (appends, has_appended_since_checkpoint) = (0, false);
-        Self { wal, journal, host, request_blocking, appends, has_appended_since_checkpoint }
-    }
-
     /// Joins or leaves the journal, if the number of appends requires that.
     async fn follow_load(&mut self) -> Result<(), WalError> {
         let usable = self.journal.as_ref().filter(|journal| !journal.is_closed());
@@ -81,7 +107,7 @@ impl LogStore for GroupLog {
         })
     }
 
-    /// After a failure, the mark stays, and the host removes it before it opens the log again.
+    /// After a failure, the mark stays, until the log is opened again or repaired.
     fn close(&mut self) -> Stored<'_, ()> {
         self.files().map(|wal| wal.leave_journal().and_then(|()| wal.checkpoint())).boxed()
     }

@@ -1,7 +1,7 @@
 //! Runs the journal of a host, with which one fsync covers the appends of all busy groups.
 //!
-//! The journal exists from the start of the host to its stop. `littleraft-wal` has its rules, and
-//! `replay.rs` makes the data directories independent of it.
+//! The journal exists from the start of the host to its stop, and outlives a crash.
+//! `littleraft-wal` has its rules, and `replay.rs` makes the data directories independent of it.
 
 mod log;
 mod replay;
@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use littleraft::internal::{Host, NewLogStore, TaskKind, Work, yield_now};
+use littleraft::internal::{Host, LogSource, TaskKind, Work, yield_now};
 use littleraft_wal::{Error as WalError, Journal, MarkedLog};
 use parking_lot::Mutex;
 
-use self::log::GroupLog;
+use self::log::GroupSource;
 use self::replay::replay;
 use crate::directory::Directory;
 use crate::error::Error;
@@ -46,39 +46,56 @@ pub struct HostJournal {
 littleraft_core::impl_debug!(HostJournal { running });
 
 impl HostJournal {
-    /// Replays the journal of the previous process, and starts a new one. A failure affects only
-    /// the groups that need the old journal, which is then kept.
+    /// Continues the journal of the previous process, or else replays it and starts a new one. A
+    /// failure affects only the groups that need the old journal, which is then kept.
     pub fn start(host: Arc<dyn Host>, directory: Directory, logs: Logs, trim_bytes: usize) -> Self {
-        let running = replay(&directory, logs, &*host)
-            .and_then(|()| create(&host, &directory, trim_bytes))
+        let (disk, dir) = (directory.disk(), directory.journal_dir());
+        let resume = |logs| Journal::resume(disk.clone(), &dir, logs, host.random(), trim_bytes);
+        let replace = || {
+            replay(&directory, logs, &*host)?;
+            Journal::create(disk.clone(), &dir, host.random(), trim_bytes)
+                .map_err(|error| Error::log("create", &dir, error))
+        };
+        let journal = match logs(&directory).map(resume) {
+            Ok(Ok(Some(resumed))) => Ok(resumed),
+            // The replay reports any cause that persists.
+            _ => replace(),
+        };
+        let running = journal
+            .and_then(|journal| run(&host, journal))
             .inspect_err(|error| tracing::warn!("{error}; each group syncs its own log"));
         Self { host, directory, logs, running: running.ok(), replaying: Mutex::new(()) }
     }
 
-    /// Returns a factory for the log stores of the groups.
-    pub fn log_store(&self, request_blocking: RequestBlocking) -> NewLogStore {
-        let journal = self.running.clone();
-        Box::new(move |wal, host| {
-            Box::new(GroupLog::new(wal, journal.clone(), host, request_blocking.clone()))
-        })
+    /// Returns the source of a group's log.
+    pub fn log_source(&self, request_blocking: RequestBlocking) -> Box<dyn LogSource> {
+        Box::new(GroupSource { journal: self.running.clone(), request_blocking })
     }
 
-    /// Lets the log of a stopped group open, or makes it corrupt if its journal is lost.
+    /// Lets the log of a stopped group open although no journal is running, or makes it corrupt if
+    /// its journal is lost.
     ///
     /// # Errors
     /// Fails if the disk fails.
-    pub fn release(&self, dir: &Path) -> Result<(), Error> {
-        let disk = self.directory.disk();
+    pub fn prepare(&self, dir: &Path) -> Result<(), Error> {
+        if self.running.is_some() { Ok(()) } else { self.release(dir) }
+    }
+
+    /// Makes the directory of a stopped group independent of any journal.
+    pub(crate) fn release(&self, dir: &Path) -> Result<(), Error> {
+        let open = || MarkedLog::open(&**self.directory.disk(), dir);
         // If the directory is unreadable, the replica reports that when it starts.
-        if !matches!(MarkedLog::open(&**disk, dir), Ok(Some(_))) {
+        if !matches!(open(), Ok(Some(_))) {
             return Ok(());
         }
-        let _replaying = self.replaying.lock();
-        if self.running.is_none() {
-            replay(&self.directory, self.logs, &*self.host)?;
-        }
-        let release = |log: MarkedLog<'_>| log.release(self.running.as_deref());
-        let released = MarkedLog::open(&**disk, dir).and_then(|log| log.map_or(Ok(()), release));
+        let released = match &self.running {
+            Some(journal) => journal.release(dir),
+            None => {
+                let _replaying = self.replaying.lock();
+                replay(&self.directory, self.logs, &*self.host)?;
+                open().and_then(|log| log.map_or(Ok(()), MarkedLog::give_up))
+            }
+        };
         released.map_err(|error| Error::log("complete", dir, error))
     }
 
@@ -101,14 +118,7 @@ impl HostJournal {
     }
 }
 
-fn create(
-    host: &Arc<dyn Host>,
-    directory: &Directory,
-    trim_bytes: usize,
-) -> Result<Arc<Journal>, Error> {
-    let dir = directory.journal_dir();
-    let journal = Journal::create(directory.disk().clone(), &dir, host.random(), trim_bytes)
-        .map_err(|error| Error::log("create", &dir, error))?;
+fn run(host: &Arc<dyn Host>, journal: Arc<Journal>) -> Result<Arc<Journal>, Error> {
     let tasks = [
         (TaskKind::SharedSync, write(journal.clone(), host.clone()).boxed()),
         (TaskKind::Maintenance, maintain(journal.clone(), host.clone()).boxed()),

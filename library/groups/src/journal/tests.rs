@@ -72,11 +72,13 @@ impl<'a> Process<'a> {
     /// Opens a log, and checks that it has all acknowledged writes.
     fn open(&mut self, group: u64) -> Option<Wal> {
         let directory = &self.journal.directory;
-        self.journal.release(&directory.data_dir(group)).ok()?;
-        let options = Options { segment_bytes: 8 << 10, ..Options::default() };
+        self.journal.prepare(&directory.data_dir(group)).ok()?;
+        let options =
+            Options { segment_bytes: 8 << 10, is_frugal: group > 0, ..Options::default() };
         let identity = Identity { cluster: 1, replica: 1.into(), directory_id: group + 1 };
+        let source = self.journal.log_source(Arc::new(|| false));
         let opened =
-            Wal::open(directory.disk().clone(), &directory.data_dir(group), options, &identity);
+            source.open(directory.disk().clone(), &directory.data_dir(group), options, &identity);
         let (wal, log) = match opened {
             Err(WalError::Io { .. } | WalError::DiskFull { .. }) => return None,
             other => other.unwrap(),

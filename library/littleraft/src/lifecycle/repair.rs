@@ -28,6 +28,7 @@ use crate::error::{FatalCause, StartError, StopReason, StorageError};
 use crate::lifecycle::join::{Admission, Decision, DiskContents};
 use crate::runtime::host::Observation;
 use crate::state_machine::raw::RawStateMachine;
+use crate::storage::open_failed;
 use crate::storage::release::check_binary;
 use crate::storage::repairer::{MemberFile, RepairError};
 
@@ -60,6 +61,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         self.release_state_files();
         self.check_stop()?;
 
+        self.complete_log().map_err(|error| abandon(error.into()))?;
         // The directory stays locked and unchanged until it is moved.
         let old = repairer.inspect().map_err(abandon)?;
         let admission = match admission {
@@ -78,6 +80,10 @@ impl<M: RawStateMachine> Lifecycle<M> {
         let file = file.unwrap_or_else(|| new_member_file(&admission));
         repairer.quarantine(&old, cause, file, host.unix_time()).map_err(abandon)?;
         Ok(admission)
+    }
+
+    fn complete_log(&self) -> Result<(), StartError> {
+        Ok(self.resources.tuning.log.complete(&self.dir).map_err(open_failed)?)
     }
 
     /// Lets the application close the state's files. Requests fail in the meantime, because its
@@ -113,6 +119,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         if let (Some(FatalCause::Open(StorageError::Corrupt(cause))), Some(repairer)) =
             (error.fatal_cause(), &self.repairer)
         {
+            self.complete_log()?;
             match repairer.drop_corrupt_prefix(machine) {
                 Ok(true) => {
                     tracing::warn!(

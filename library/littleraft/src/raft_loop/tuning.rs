@@ -4,15 +4,11 @@ use std::sync::Arc;
 
 use littleraft_core::Config;
 use littleraft_core::message::InstallSnapshot;
-use littleraft_wal::{Options, Wal};
+use littleraft_wal::Options;
 
-use crate::runtime::host::Host;
 use crate::runtime::limit::Budget;
 use crate::runtime::turns::{Alone, Turns};
-use crate::storage::log_store::{LogStore, OwnLog};
-
-/// Turns an open log into the store of a running member.
-pub type NewLogStore = Box<dyn Fn(Wal, Arc<dyn Host>) -> Box<dyn LogStore> + Send>;
+use crate::storage::log_store::{LogSource, OwnFiles};
 
 /// Limits that a simulator lowers so that short runs reach them, and everything that
 /// `littleraft-groups` replaces so that many replicas fit into one process.
@@ -21,8 +17,8 @@ pub struct Tuning {
     pub raft: Box<dyn Fn(Config) -> Config + Send>,
     /// Adjusts the options of the log.
     pub wal: Box<dyn Fn(Options) -> Options + Send>,
-    /// Decides how the log is synced.
-    pub log_store: NewLogStore,
+    /// Decides how the log is opened and synced.
+    pub log: Box<dyn LogSource>,
     /// Whether the log is on the same disk as those of other replicas.
     pub is_on_common_disk: bool,
     /// The size of a full segment, unless the application sets it.
@@ -53,7 +49,7 @@ impl Default for Tuning {
         Self {
             raft: Box::new(|config| config),
             wal: Box::new(|options| options),
-            log_store: Box::new(|wal, host| Box::new(OwnLog { wal, host })),
+            log: Box::new(OwnFiles),
             is_on_common_disk: false,
             segment_bytes: Options::default().segment_bytes,
             turns: Arc::new(Alone),

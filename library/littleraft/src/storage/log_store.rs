@@ -1,16 +1,55 @@
-//! The log worker's only access to the log, which decides where that worker may block.
+//! A replica's only access to its log, which decides how that is synced, and where its worker may
+//! block.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use littleraft_core::Write;
-use littleraft_wal::{Appended, Error as WalError, Wal};
+use littleraft_core::{Identity, Write};
+use littleraft_wal::{Appended, Disk, Error as WalError, Options, RecoveredLog, Wal};
 
 use crate::runtime::host::{Host, Work};
 
 /// The outcome of an operation on a [`LogStore`].
 pub type Stored<'a, T> = BoxFuture<'a, Result<T, WalError>>;
+
+/// The log of a replica that is not running. By default, it needs only its own files.
+pub trait LogSource: Send + Sync {
+    /// See [`Wal::open`].
+    ///
+    /// # Errors
+    ///
+    /// The same as there.
+    fn open(
+        &self,
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+        new: &Identity,
+    ) -> Result<(Wal, RecoveredLog), WalError> {
+        Wal::open(disk, dir, options, new)
+    }
+
+    /// Makes the directory of the closed log complete, so that a repair can read or move it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the disk fails.
+    fn complete(&self, _dir: &Path) -> Result<(), WalError> {
+        Ok(())
+    }
+
+    /// Turns the open log into the store of a running member.
+    fn store(&self, wal: Wal, host: Arc<dyn Host>) -> Box<dyn LogStore> {
+        Box::new(OwnLog { wal, host })
+    }
+}
+
+/// The default [`LogSource`].
+pub(crate) struct OwnFiles;
+
+impl LogSource for OwnFiles {}
 
 /// The log of a running member.
 pub trait LogStore: Send {
@@ -30,9 +69,9 @@ pub trait LogStore: Send {
 }
 
 /// A log that syncs its own files, on a thread of its own.
-pub(crate) struct OwnLog {
-    pub(crate) wal: Wal,
-    pub(crate) host: Arc<dyn Host>,
+struct OwnLog {
+    wal: Wal,
+    host: Arc<dyn Host>,
 }
 
 impl LogStore for OwnLog {

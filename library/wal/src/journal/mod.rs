@@ -2,7 +2,8 @@
 //!
 //! A log keeps a small batch in memory (`unwritten.rs`), and the batch is durable once the journal
 //! has a copy (`log.rs`). Many batches later reach their segment in one write, after which the
-//! journal drops the copies. It is read only after a crash (`replay.rs`).
+//! journal drops the copies. It is read only after a crash, and then either continues (`resume.rs`),
+//! or completes its logs (`replay.rs`).
 //!
 //! The journal is itself an ordinary log, with one entry for the copies of each group commit. See
 //! "Journals" in `FORMAT.md` for the invariants.
@@ -10,11 +11,13 @@
 mod copies;
 mod log;
 mod replay;
+mod resume;
 mod unwritten;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::mem;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
@@ -24,6 +27,7 @@ use parking_lot::Mutex;
 
 use self::copies::BatchCopy;
 pub use self::replay::{MarkedLog, StoredJournal};
+use self::resume::CrashedLogs;
 pub(crate) use self::unwritten::Unwritten;
 use crate::disk::Disk;
 use crate::error::Error;
@@ -46,7 +50,9 @@ const TERM: u64 = 1;
 /// other threads.
 pub struct Journal {
     id: u64,
+    disk: Arc<dyn Disk>,
     trim_bytes: usize,
+    crashed: CrashedLogs,
     /// Never held during I/O.
     state: Mutex<State>,
     /// `None` once the journal is closed.
@@ -65,7 +71,12 @@ struct State {
     sleepers: Vec<Waker>,
     /// The logs that may need copies, by the number in their mark.
     logs: BTreeMap<u64, Arc<Shared>>,
-    last_number: u64,
+    /// The numbers in the marks that this process has issued.
+    numbers: Range<u64>,
+    /// The numbers in the older marks with which a log has opened.
+    resumed: BTreeSet<u64>,
+    /// The number of logs that the journal had at the crash, until the first trim.
+    crashed_count: usize,
     /// The last durable entry.
     last: u64,
     /// The value of `last` at the start of the last maintenance.
@@ -108,23 +119,24 @@ impl Journal {
         id: u64,
         trim_bytes: usize,
     ) -> Result<Arc<Self>, Error> {
-        let options = Options {
-            segment_bytes: trim_bytes as u64 / 2,
-            first_segment_bytes: FIRST_SEGMENT_BYTES,
-            leaves_room: true,
-            ..Options::default()
-        };
         let identity = Identity { cluster: 0, replica: 1.into(), directory_id: id };
-        let (wal, found) = Wal::open(disk, dir, options, &identity)?;
+        let (wal, found) = Wal::open(disk, dir, options(trim_bytes), &identity)?;
         assert_eq!(found.identity, identity, "an earlier journal should have been removed");
-        Ok(Arc::new(Self {
-            id,
+        let state = State { numbers: 1..1, ..State::default() };
+        Ok(Self::new(wal, trim_bytes, state, CrashedLogs::new()))
+    }
+
+    fn new(wal: Wal, trim_bytes: usize, state: State, crashed: CrashedLogs) -> Arc<Self> {
+        Arc::new(Self {
+            id: wal.shared.directory_id,
+            disk: wal.shared.disk.clone(),
             trim_bytes,
-            state: Mutex::default(),
+            crashed,
+            state: Mutex::new(state),
             maintainer: Mutex::new(Some(wal.maintainer())),
             wal: Mutex::new(Some(wal)),
             trimming: Mutex::new(()),
-        }))
+        })
     }
 
     /// Waits until there is something to append. Returns `false` once the journal is closed.
@@ -217,6 +229,7 @@ impl Journal {
     /// be repeated.
     pub fn trim(&self) -> Result<(), Error> {
         let _trimming = self.trimming.lock();
+        self.crashed.keys().try_for_each(|dir| self.replay_crashed(dir))?;
         // Note the last entry first, so that the syncs cover each copy that is dropped.
         let state = self.state.lock();
         let (last, bytes, logs) = (state.last, state.bytes, state.logs.clone());
@@ -235,6 +248,7 @@ impl Journal {
         }
         let mut state = self.state.lock();
         state.bytes -= bytes;
+        state.crashed_count = 0;
         state.is_disk_full = false;
         state.obsolete = (last > 0).then_some(last);
         state.wake_writer();
@@ -243,8 +257,10 @@ impl Journal {
 
     /// Stops keeping the batches of the closed log in `dir`, which has been removed.
     pub fn discard(&self, dir: &Path) {
-        let logs = &mut self.state.lock().logs;
-        logs.retain(|_, log| log.dir != dir);
+        if let Some(copies) = self.crashed.get(dir) {
+            *copies.lock() = None;
+        }
+        self.state.lock().logs.retain(|_, log| log.dir != dir);
     }
 
     /// Makes all logs sync their own segments from now on, and waits until the files are released.
@@ -271,10 +287,17 @@ impl Journal {
     /// Returns a new mark for a log.
     fn register(&self, log: Arc<Shared>) -> Mark {
         let state = &mut *self.state.lock();
-        state.last_number += 1;
-        state.logs.insert(state.last_number, log);
-        state.wake_sleepers();
-        Mark { journal: self.id, log: state.last_number, is_lost: false }
+        let number = state.numbers.end;
+        state.numbers.end += 1;
+        state.add(number, log);
+        Mark { journal: self.id, log: number, is_lost: false }
+    }
+
+    /// Returns whether this process has kept the copies with this number. It has not if their
+    /// directory was missing after a crash.
+    fn has_served(&self, number: u64) -> bool {
+        let state = self.state.lock();
+        state.numbers.contains(&number) || state.resumed.contains(&number)
     }
 
     /// Forgets a log, all of whose batches are durable in its segments.
@@ -306,8 +329,14 @@ impl Journal {
 }
 
 impl State {
+    fn add(&mut self, number: u64, log: Arc<Shared>) {
+        self.logs.insert(number, log);
+        self.wake_sleepers();
+    }
+
     fn is_trim_due(&self, trim_bytes: usize) -> bool {
-        let limit = trim_bytes.min(self.logs.len().max(1) * TRIM_BYTES_PER_LOG);
+        let logs = self.logs.len().max(self.crashed_count).max(1);
+        let limit = trim_bytes.min(logs * TRIM_BYTES_PER_LOG);
         self.bytes >= limit || self.is_disk_full
     }
 
@@ -319,6 +348,16 @@ impl State {
         if let Some(writer) = self.writer.take() {
             writer.wake();
         }
+    }
+}
+
+fn options(trim_bytes: usize) -> Options {
+    Options {
+        segment_bytes: trim_bytes as u64 / 2,
+        first_segment_bytes: FIRST_SEGMENT_BYTES,
+        tail_bytes: 0,
+        leaves_room: true,
+        ..Options::default()
     }
 }
 

@@ -13,7 +13,7 @@ use super::copies::BatchCopy;
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Error, unless_corrupt};
-use crate::fs::{Dir, if_exists};
+use crate::fs::{Dir, File, if_exists};
 use crate::identity;
 use crate::manifest::{LogOffset, Manifest, Mark, SegmentList};
 use crate::open::OfflineWal;
@@ -25,20 +25,20 @@ const READ_BYTES: usize = 4 << 20;
 
 /// The copies in the journal of a process that has ended.
 pub struct StoredJournal {
-    id: u64,
+    pub(super) id: u64,
     /// The copies of each log, in order. Consecutive ones are merged.
-    logs: BTreeMap<u64, Vec<Extent>>,
+    pub(super) logs: BTreeMap<u64, Vec<Extent>>,
 }
 
 littleraft_core::impl_debug!(StoredJournal { id });
 
-struct Extent {
-    at: LogOffset,
-    bytes: Vec<u8>,
+pub(super) struct Extent {
+    pub(super) at: LogOffset,
+    pub(super) bytes: Vec<u8>,
 }
 
 impl Extent {
-    fn end(&self) -> LogOffset {
+    pub(super) fn end(&self) -> LogOffset {
         LogOffset { offset: self.at.offset + self.bytes.len() as u64, ..self.at }
     }
 }
@@ -51,7 +51,10 @@ impl StoredJournal {
     /// See [`OfflineWal::read`].
     pub fn read(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<Self>, Error> {
         let options = Options { tail_bytes: 0, ..Options::default() };
-        let Some(log) = OfflineWal::read(disk, dir, options)? else { return Ok(None) };
+        OfflineWal::read(disk, dir, options)?.map(|log| Self::of(&log, dir)).transpose()
+    }
+
+    pub(super) fn of(log: &OfflineWal, dir: &Path) -> Result<Self, Error> {
         let mut journal = Self { id: log.identity().directory_id, logs: BTreeMap::new() };
         let mut applied = log.restored().base.position.index;
         while applied < log.restored().last {
@@ -64,7 +67,13 @@ impl StoredJournal {
                 })?;
             }
         }
-        Ok(Some(journal))
+        Ok(journal)
+    }
+
+    /// Returns the number of the last log, and its newest consecutive copies.
+    pub(super) fn newest(&self) -> Option<(u64, &Extent)> {
+        let (number, extents) = self.logs.last_key_value()?;
+        Some((*number, extents.last()?))
     }
 
     fn add(&mut self, payload: &Bytes) -> Option<()> {
@@ -83,9 +92,9 @@ impl StoredJournal {
 
 /// A locked data directory that may be incomplete without a journal.
 pub struct MarkedLog<'a> {
-    dir: Dir<'a>,
-    manifest: Manifest,
-    _lock: Box<dyn DiskLock>,
+    pub(super) dir: Dir<'a>,
+    pub(super) manifest: Manifest,
+    pub(super) lock: Box<dyn DiskLock>,
 }
 
 impl fmt::Debug for MarkedLog<'_> {
@@ -106,8 +115,8 @@ impl<'a> MarkedLog<'a> {
         if marked_manifest(dir)?.is_none() {
             return Ok(None);
         }
-        let _lock = lock(dir)?;
-        Ok(marked_manifest(dir)?.map(|manifest| Self { dir, manifest, _lock }))
+        let lock = lock(dir)?;
+        Ok(marked_manifest(dir)?.map(|manifest| Self { dir, manifest, lock }))
     }
 
     /// Writes the log's copies to its segments, and removes the mark. Changes nothing if the mark
@@ -123,7 +132,8 @@ impl<'a> MarkedLog<'a> {
             None => &[],
         };
         for extents in extents.chunk_by(|first, next| first.at.segment == next.at.segment) {
-            self.write(extents)?;
+            let written = write_extents(self.dir, extents)?;
+            written.map_or(Ok(()), |file| file.sync_data())?;
         }
         // Without the copies, only a checkpoint distinguishes their corruption from a torn write.
         let listed = self.manifest.listed();
@@ -131,26 +141,25 @@ impl<'a> MarkedLog<'a> {
         Ok(self.manifest.change_mark(SegmentList { synced, ..listed }, None)?)
     }
 
-    /// Writes and syncs the extents of one segment. If that is missing or truncated, it has either
-    /// been compacted, or crash recovery reports it.
-    fn write(&self, extents: &[Extent]) -> Result<(), Error> {
-        let name = segment_name(extents[0].at.segment);
-        let Some(file) = if_exists(self.dir.open_file(&name))? else { return Ok(()) };
-        let length = file.length()?;
-        for extent in extents.iter().filter(|extent| extent.end().offset <= length) {
-            file.write_at(&extent.bytes, extent.at.offset)?;
-        }
-        Ok(file.sync_data()?)
-    }
-
-    /// Completes the log from the memory of a `running` journal, and removes the mark. If the mark
-    /// names another journal, that must be corrupt or missing, so the log then counts as corrupt.
+    /// Makes the log count as corrupt, because its journal is corrupt or missing.
     ///
     /// # Errors
     ///
     /// Fails on an I/O error, after which the call can be repeated.
-    pub fn release(mut self, running: Option<&Journal>) -> Result<(), Error> {
+    pub fn give_up(self) -> Result<(), Error> {
+        self.release(None)
+    }
+
+    /// Completes the log from the memory of a `running` journal, and removes the mark. If that
+    /// journal has not served the log, the copies are lost, so the log then counts as corrupt.
+    pub(super) fn release(mut self, running: Option<&Journal>) -> Result<(), Error> {
         let mark = match (self.manifest.mark(), running) {
+            (Some(mark), Some(journal))
+                if mark.journal == journal.id && !journal.has_served(mark.log) =>
+            {
+                // A replay of this journal must not remove the mark either.
+                Some(Mark { journal: !mark.journal, is_lost: true, ..mark })
+            }
             (Some(mark), Some(journal)) if mark.journal == journal.id => {
                 let log = journal.state.lock().logs.get(&mark.log).cloned();
                 log.map_or(Ok(()), |log| log.unwritten.sync())?;
@@ -165,7 +174,19 @@ impl<'a> MarkedLog<'a> {
     }
 }
 
-fn marked_manifest(dir: Dir<'_>) -> Result<Option<Manifest>, Error> {
+/// Writes the extents of one segment, without a sync. If that is missing or truncated, it has
+/// either been compacted, or crash recovery reports it.
+pub(super) fn write_extents(dir: Dir<'_>, extents: &[Extent]) -> Result<Option<File>, Error> {
+    let name = segment_name(extents[0].at.segment);
+    let Some(file) = if_exists(dir.open_file(&name))? else { return Ok(None) };
+    let length = file.length()?;
+    for extent in extents.iter().filter(|extent| extent.end().offset <= length) {
+        file.write_at(&extent.bytes, extent.at.offset)?;
+    }
+    Ok(Some(file))
+}
+
+pub(super) fn marked_manifest(dir: Dir<'_>) -> Result<Option<Manifest>, Error> {
     let Some(identity) = unless_corrupt(identity::load(dir))?.flatten() else { return Ok(None) };
     let manifest = unless_corrupt(Manifest::load_marked(dir, identity.directory_id))?;
     Ok(manifest.filter(Manifest::has_marked_slot))

@@ -24,9 +24,21 @@ fn create_journal(disk: &Arc<TestDisk>, id: u64) -> Arc<Journal> {
     Journal::create(disk.clone(), JOURNAL.as_ref(), id, TRIM_BYTES).unwrap()
 }
 
+fn options() -> Options {
+    Options { first_segment_bytes: 256 << 10, ..Options::default() }
+}
+
 fn open(disk: &Arc<TestDisk>, dir: &str) -> Result<Wal, Error> {
-    let options = Options { first_segment_bytes: 256 << 10, ..Options::default() };
-    Ok(Wal::open(disk.clone(), dir.as_ref(), options, &identity())?.0)
+    Ok(Wal::open(disk.clone(), dir.as_ref(), options(), &identity())?.0)
+}
+
+fn resume(disk: &Arc<TestDisk>, logs: &[&str]) -> Arc<Journal> {
+    let logs = logs.iter().map(PathBuf::from).collect();
+    Journal::resume(disk.clone(), JOURNAL.as_ref(), logs, 1000, TRIM_BYTES).unwrap().unwrap()
+}
+
+fn open_in(disk: &Arc<TestDisk>, dir: &str, journal: &Arc<Journal>) -> Result<Wal, Error> {
+    Ok(journal.open_log(disk.clone(), dir.as_ref(), options(), &identity())?.0)
 }
 
 fn join(disk: &Arc<TestDisk>, dir: &str, journal: &Arc<Journal>) -> Wal {
@@ -314,7 +326,7 @@ fn journal_completes_a_log_whose_sync_has_failed() {
     drop(wal);
     assert_eq!(survivors(&disk, "a"), 3);
 
-    marked(&disk, "a").release(Some(&journal)).unwrap();
+    journal.release("a".as_ref()).unwrap();
     assert_eq!(count(&open(&disk.after_power_cut(), "a").unwrap()), 3);
 }
 
@@ -337,7 +349,58 @@ fn log_is_corrupt_until_its_lost_journal_returns() {
     other.close();
     let stored = StoredJournal::read(disk.clone(), "other".as_ref()).unwrap().unwrap();
     marked(&disk, "a").replay(&stored).unwrap();
-    marked(&disk, "a").release(Some(&other)).unwrap();
+    other.release("a".as_ref()).unwrap();
     assert!(matches!(open(&disk, "a"), Err(Error::Corrupt(_))));
     assert_eq!(survivors(&disk, "a"), 3);
+}
+
+#[test]
+fn log_stays_in_its_journal_after_a_crash() {
+    let (disk, journal, mut wal) = joined();
+    append(&mut wal, &journal, 1..=2);
+    trim(&journal);
+    append(&mut wal, &journal, 3..=4);
+    let disk = disk.after_power_cut();
+    let journal = resume(&disk, &["a"]);
+    disk.take_ops();
+    let mut wal = open_in(&disk, "a", &journal).unwrap();
+    append(&mut wal, &journal, [5]);
+    assert!(wal.is_in_journal() && !take_syncs(&disk).contains(&segment("a")));
+    assert_eq!((count(&wal), survivors(&disk, "a")), (5, 5));
+    trim(&journal);
+    assert_eq!(survivors(&disk, "a"), 5);
+}
+
+#[test]
+fn trim_after_a_crash_completes_the_logs_that_are_not_open() {
+    let (disk, journal, mut wal) = joined();
+    append(&mut wal, &journal, 1..=3);
+    let disk = disk.after_power_cut();
+    trim(&resume(&disk, &["a"]));
+    assert_eq!(count(&open(&disk.after_power_cut(), "a").unwrap()), 3);
+}
+
+#[test]
+fn log_that_was_missing_after_a_crash_is_corrupt() {
+    let (disk, journal, mut wal) = joined();
+    append(&mut wal, &journal, 1..=3);
+    let _other = join(&disk, "b", &journal);
+    let disk = disk.after_power_cut();
+    let journal = resume(&disk, &["b"]);
+    trim(&journal);
+    assert!(matches!(open_in(&disk, "a", &journal), Err(Error::Corrupt(_))));
+    journal.close();
+    replay(&disk, "a");
+    assert!(matches!(open(&disk, "a"), Err(Error::Corrupt(_))));
+}
+
+#[test]
+fn copies_from_before_a_crash_are_not_replayed_into_a_later_log() {
+    let (disk, journal, mut wal) = joined();
+    append(&mut wal, &journal, 1..=3);
+    let disk = disk.after_power_cut();
+    let journal = resume(&disk, &["a"]);
+    let mut later = [join(&disk, "b", &journal), join(&disk, "c", &journal)];
+    later.iter_mut().for_each(|wal| append(wal, &journal, [1]));
+    assert_eq!(["a", "b", "c"].map(|dir| survivors(&disk, dir)), [3, 1, 1]);
 }

@@ -52,7 +52,7 @@ pub(crate) fn start_host(
     thread.0.is_shared.store(true, Relaxed);
     let group = Limits::new(&Options::new(0, "", HOST_DIR), host).tuning();
     Tuning {
-        log_store: journal.log_store(Arc::new(move || thread.request_blocking())),
+        log: journal.log_source(Arc::new(move || thread.request_blocking())),
         is_on_common_disk: group.is_on_common_disk,
         turns: group.turns,
         request_budget: group.request_budget,
@@ -74,6 +74,6 @@ fn start_journal(
 ) -> Result<HostJournal, Error> {
     let (directory, _lock) = Directory::open(Arc::new(disk.clone()), HOST_DIR.as_ref())?;
     let journal = HostJournal::start(host, directory, |_| Ok(vec![LOG_DIR.into()]), trim_bytes);
-    journal.release(LOG_DIR.as_ref())?;
+    journal.prepare(LOG_DIR.as_ref())?;
     Ok(journal)
 }
