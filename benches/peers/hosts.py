@@ -97,6 +97,10 @@ def resident_mib(pid):
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
 
 
+def peak_resident_mib(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
+
+
 def cpu_seconds(pid):
     # This is the result of `clock_getcpuclockid`, whose clock is more precise than /proc.
     return time.clock_gettime(~pid << 3 | 2)
