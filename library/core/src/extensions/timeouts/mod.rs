@@ -123,22 +123,28 @@ impl Timeouts {
 /// Returns the timeout for the election timer, which is shorter after a crash and at the start.
 pub(crate) fn next_election(server: &Server, now: Instant) -> Duration {
     let (timeouts, timing) = (&server.timeouts, server.config.timing);
-    let is_starting = || timeouts.first_leader_at.is_none_or(|at| now < at + timing.election);
-    let minimum = match server.config.first_election {
-        _ if timeouts.crashed_peer(now).is_some() => {
-            Duration::from_nanos(nanos(timing.election).div_ceil(CRASH_SPEEDUP))
-        }
-        Some(first) if server.leader.is_none() && is_starting() => first.min(timing.election),
-        _ => return timeouts.effective(timing),
-    };
-    timeouts.with_backoff(timeouts.estimate().max(minimum))
+    let after_crash = Duration::from_nanos(nanos(timing.election).div_ceil(CRASH_SPEEDUP));
+    match timeouts.crashed_peer(now).map(|_| after_crash).or(first_election(server)) {
+        Some(minimum) => timeouts.with_backoff(timeouts.estimate().max(minimum)),
+        None => timeouts.effective(timing),
+    }
+}
+
+/// Returns [`Config::first_election`](crate::Config::first_election) while it applies.
+fn first_election(server: &Server) -> Option<Duration> {
+    let election = server.config.timing.election;
+    let is_starting = server.timeouts.first_leader_at.is_none_or(|at| server.now < at + election);
+    let first = server.config.first_election.filter(|_| is_starting && server.leader.is_none());
+    first.map(|first| first.min(election))
 }
 
 /// Measures the round trip of a vote request, unless a leader was elected without waiting for it.
 pub(crate) fn measure_vote(server: &mut Server, reply: &RequestVoteReply) {
     if server.leader.is_none() {
-        let estimator = &mut server.timeouts.estimator;
-        estimator.raise(server.now, reply.sent_at, server.config.timing);
+        // One late reply in a busy start must not undo the short timeout.
+        let election = first_election(server).unwrap_or(server.config.timing.election);
+        let timing = Timing { election, ..server.config.timing };
+        server.timeouts.estimator.raise(server.now, reply.sent_at, timing);
     }
 }
 
