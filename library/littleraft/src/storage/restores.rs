@@ -19,7 +19,11 @@ pub(crate) fn check_no_restore(disk: &dyn Disk, dir: &Path) -> Result<(), StartE
     if !matches!(Wal::identity(disk, dir), Ok(None)) {
         return Ok(());
     }
-    let cluster = |dir: &Path| Some(Wal::identity(disk, dir).ok()??.cluster);
+    let cluster = |dir: &Path| {
+        // Without that file, the WAL would list the directory, which may have thousands of groups.
+        disk.device(&dir.join("identity")).ok()??;
+        Some(Wal::identity(disk, dir).ok()??.cluster)
+    };
     let children = disk.list(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
     let mut nearby = dir.ancestors().skip(1).map(PathBuf::from).chain(children);
     // A restored directory has no cluster until its replica has started.

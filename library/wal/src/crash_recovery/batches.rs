@@ -208,6 +208,10 @@ impl Owner {
 
     /// Returns the batch header in `bytes` if it is intact and belongs to this segment.
     fn parse(self, bytes: &[u8]) -> Option<BatchHeader> {
+        // The search calls this for each 16 bytes of unused space.
+        if !bytes.starts_with(BatchHeader::KIND) {
+            return None;
+        }
         let header = BatchHeader::from_record(bytes).ok()?;
         self.owns(&header).then_some(header)
     }
