@@ -98,6 +98,7 @@ async fn power_failure_of_all_hosts_loses_no_write() {
         (1..=3).for_each(|id| cluster.restart(id).unwrap());
         assert_all_writes(&cluster).await;
         assert!(statuses(&cluster, 1).iter().all(|status| status.repair.is_none()));
+        assert_eq!(disks.marked(1), [0, 1, 2], "logs should have stayed in the journal");
     })
     .await;
 }
@@ -141,6 +142,34 @@ async fn groups_repair_themselves_after_a_corrupt_or_missing_journal() {
         })
         .await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repair_after_a_crash_keeps_a_complete_log() {
+    let disks = Disks::default();
+    let mut config = Config::default();
+    config.catch_up_bytes = 0;
+    let test = disks.test_with(config);
+    test.run(async |cluster| {
+        keep_busy(&cluster).await;
+        for _ in 0..2 {
+            cluster.group(0).replica(3).take_snapshot().await.unwrap();
+            keep_busy(&cluster).await;
+        }
+        (1..=3).for_each(|id| cluster.crash(id));
+        for name in disks.list(3, "groups/0/data/snapshots") {
+            let file = path("groups/0/data/snapshots").join(name);
+            disks.get(3).replace_file(&file, b"corrupt").unwrap();
+        }
+        // Without its peers, the group cannot finish the repair.
+        cluster.restart(3).unwrap();
+        sleep(SECOND).await;
+        assert_eq!(disks.marked(3), [1, 2]);
+        (1..=2).for_each(|id| cluster.restart(id).unwrap());
+        let count = cluster.group(0).assert_agreement(|journal| journal.0.len()).await;
+        assert_eq!(count, 3 * WRITES);
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -118,13 +118,13 @@ fn startup_syncs_data_left_by_any_failed_operation() {
         );
         let last = recovered.restored.last;
         assert!(last + 1 >= index, "{failing}: an acknowledged entry was lost");
-        for index in last + 1..last + 4 {
+        // These appends reach the next segment.
+        for index in last + 1..last + 13 {
             wal.append(&[&write(index, 1, 1)]).expect("appends");
+            let opened = open(&disk.after_power_cut());
+            let (_wal, recovered) = opened.unwrap_or_else(|error| panic!("{failing}: {error}"));
+            assert_eq!(recovered.restored.last, index, "{failing}");
         }
-        drop(wal);
-        let opened = open(&disk.after_power_cut());
-        let (_wal, recovered) = opened.unwrap_or_else(|error| panic!("{failing}: {error}"));
-        assert_eq!(recovered.restored.last, last + 3, "{failing}");
     }
     assert!(removals > 0, "some startup should remove dropped segments");
 }
@@ -228,9 +228,15 @@ fn step(wal: &mut Wal, index: u64) -> Result<(), Error> {
 
 #[test]
 fn full_disk_rejects_appends_until_space_is_freed() {
+    fill_and_free(small());
+    fill_and_free(Options { is_frugal: true, ..small() });
+}
+
+fn fill_and_free(options: Options) {
     let disk = Arc::new(TestDisk::default());
-    let (mut wal, _) = open(&disk).expect("opens");
+    let (mut wal, _) = Wal::open(disk.clone(), DIR.as_ref(), options, &identity()).expect("opens");
     wal.maintenance().expect("maintains");
+    assert_eq!(wal.shared.maintenance.lock().spare.is_none(), options.is_frugal);
     disk.set_capacity(Some(disk.used()));
     let mut writes: Vec<Write> = Vec::new();
     let mut warned = false;

@@ -109,3 +109,21 @@ fn rejected_identity_is_not_stored_by_a_later_append() {
     disk.set_capacity(None);
     check_crashes(&disk, &[unjoined()], "after the append");
 }
+
+#[test]
+fn startup_makes_the_identity_file_durable() {
+    let joined = Identity { cluster: 0xc2, ..identity() };
+    for failing in 0.. {
+        let disk = Arc::new(TestDisk::default());
+        let (mut wal, _) = open(&disk).unwrap();
+        disk.fail_op(failing, std::io::ErrorKind::Other);
+        if wal.set_identity(&joined, &[]).is_ok() {
+            break;
+        }
+        drop(wal);
+        let disk = disk.after_kill();
+        let found = open(&disk).unwrap().1.identity;
+        let stored = crate::Wal::identity(&*disk.after_power_cut(), DIR.as_ref()).unwrap();
+        assert_eq!(stored, Some(found), "{failing}");
+    }
+}
