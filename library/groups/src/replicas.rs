@@ -256,6 +256,10 @@ impl<M: RawStateMachine> Replicas<M> {
         departure.addresses.retain(|address| *address != self.options.address);
         departure.addresses.sort_unstable();
         departure.addresses.dedup();
+        // Those files are kept.
+        if departure.end == Some(End::Restored) {
+            self.complete_log(group);
+        }
         self.directory.remove(group, &departure)?;
         self.node.journal.discard(&self.directory.data_dir(group));
         self.node.forget(group);
@@ -293,13 +297,17 @@ impl<M: RawStateMachine> Replicas<M> {
             (self.start)(group, builder).map_err(|source| Error::Start { group, source })
         });
         self.node.insert(group, &started)?;
-        // The offline tools need an ordinary directory.
-        if started.is_err()
-            && let Err(error) = self.node.journal.release(&self.directory.data_dir(group))
-        {
-            tracing::warn!("{error}");
+        if started.is_err() {
+            self.complete_log(group);
         }
         started
+    }
+
+    /// Lets the offline tools read a directory that no replica will open for now.
+    fn complete_log(&self, group: u64) {
+        if let Err(error) = self.node.journal.release(&self.directory.data_dir(group)) {
+            tracing::warn!(group, "{error}");
+        }
     }
 
     fn configure(&self, group: u64, builder: Builder<M>) -> Builder<M> {

@@ -8,7 +8,7 @@ use littleraft::config::Config;
 use littleraft::disk::Disk;
 use littleraft::membership::MemberChange;
 use littleraft_testing::{App, Test};
-use littleraft_wal::MarkedLog;
+use littleraft_wal::{MarkedLog, OfflineWal};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -168,6 +168,27 @@ async fn repair_after_a_crash_keeps_a_complete_log() {
         (1..=2).for_each(|id| cluster.restart(id).unwrap());
         let count = cluster.group(0).assert_agreement(|journal| journal.0.len()).await;
         assert_eq!(count, 3 * WRITES);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_after_a_crash_keeps_a_complete_log() {
+    let disks = Disks::default();
+    let test = disks.test();
+    test.run(async |cluster| {
+        keep_busy(&cluster).await;
+        cluster.crash(3);
+        let disk = disks.get(3);
+        disk.create_dir(&path("restored/0/data")).unwrap();
+        disk.replace_file(&path("restored/0/data/lock"), b"").unwrap();
+        cluster.restart(3).unwrap();
+        let dir = path("kept/0/1/data");
+        timeout(10 * SECOND, until(|| disk.list(&dir).is_ok_and(|names| !names.is_empty())))
+            .await
+            .unwrap();
+        let kept = OfflineWal::read(disk, &dir, Default::default()).unwrap().unwrap();
+        assert!(kept.restored().last > WRITES as u64);
     })
     .await;
 }

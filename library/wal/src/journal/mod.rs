@@ -229,7 +229,8 @@ impl Journal {
     /// be repeated.
     pub fn trim(&self) -> Result<(), Error> {
         let _trimming = self.trimming.lock();
-        self.crashed.keys().try_for_each(|dir| self.replay_crashed(dir))?;
+        let mut crashed = self.crashed.keys().take_while(|_| !self.is_closed());
+        crashed.try_for_each(|dir| self.replay_crashed(dir))?;
         // Note the last entry first, so that the syncs cover each copy that is dropped.
         let state = self.state.lock();
         let (last, bytes, logs) = (state.last, state.bytes, state.logs.clone());

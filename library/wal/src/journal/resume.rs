@@ -25,7 +25,7 @@ use crate::wal::{Options, Wal};
 pub(super) type CrashedLogs = BTreeMap<PathBuf, Mutex<Option<StoredJournal>>>;
 
 impl Journal {
-    /// Continues the journal in `dir`, unless none of the `logs` needs it. New marks are derived
+    /// Continues the journal in `dir`, unless none of the `logs` needs it, or space is low. New marks are derived
     /// from the `random` number, so that they repeat none of an earlier process.
     ///
     /// # Errors
@@ -57,7 +57,10 @@ impl Journal {
         let (last, first) = (own.restored().last, random >> 1);
         let (numbers, crashed_count) = (first..first, crashed.len());
         let state = State { last, numbers, crashed_count, bytes, ..State::default() };
-        Ok(Some(Self::new(own.open()?, trim_bytes, state, crashed)))
+        let mut wal = own.open()?;
+        // After a torn write, even a trim needs the next segment.
+        let has_space = !wal.maintenance()?.low_space;
+        Ok(has_space.then(|| Self::new(wal, trim_bytes, state, crashed)))
     }
 
     /// Like [`Wal::open`], but for a log that may have a mark. It stays in this journal if it was

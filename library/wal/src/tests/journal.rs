@@ -404,3 +404,41 @@ fn copies_from_before_a_crash_are_not_replayed_into_a_later_log() {
     later.iter_mut().for_each(|wal| append(wal, &journal, [1]));
     assert_eq!(["a", "b", "c"].map(|dir| survivors(&disk, dir)), [3, 1, 1]);
 }
+
+#[test]
+fn journal_without_space_is_not_resumed() {
+    let (disk, journal, mut wal) = joined();
+    append(&mut wal, &journal, 1..=3);
+    let disk = disk.after_power_cut();
+    disk.report_free_bytes(0);
+    let resumed = Journal::resume(disk, JOURNAL.as_ref(), vec!["a".into()], 1000, TRIM_BYTES);
+    assert!(resumed.unwrap().is_none(), "only a replay frees its space in any case");
+}
+
+#[test]
+fn closed_journal_replays_no_log() {
+    let (disk, journal, mut wal) = joined();
+    append(&mut wal, &journal, 1..=3);
+    let disk = disk.after_power_cut();
+    let journal = resume(&disk, &["a"]);
+    journal.close();
+    disk.take_ops();
+    journal.trim().unwrap();
+    assert_eq!(disk.take_ops(), []);
+}
+
+#[test]
+fn journal_whose_manifest_has_lost_a_segment_is_corrupt() {
+    let (disk, journal, mut wal) = joined();
+    let second = Path::new(JOURNAL).join(segment_name(2));
+    let mut indexes = 1..;
+    while !disk.paths().contains(&second) {
+        append(&mut wal, &journal, indexes.next());
+    }
+    append(&mut wal, &journal, indexes.take(20));
+    let disk = disk.after_power_cut();
+    let mut manifest = disk.bytes("journal/manifest".as_ref());
+    manifest[4096 + 24] ^= 1;
+    disk.set_bytes("journal/manifest".as_ref(), manifest);
+    assert!(matches!(StoredJournal::read(disk, JOURNAL.as_ref()), Err(Error::Corrupt(_))));
+}
