@@ -30,6 +30,8 @@ pub(crate) struct JoinSettings {
     pub allows_growth_from_one: bool,
     /// Whether `initialize` may correct the configured members, as a group's second `create` does.
     pub may_correct_members: bool,
+    /// The factor by which pings and repeated join requests are less frequent than usual.
+    pub interval_factor: u32,
     /// The size limit of an initial state that is not imported, in bytes.
     pub max_initial_state_bytes: usize,
 }

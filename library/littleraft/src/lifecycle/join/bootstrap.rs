@@ -34,8 +34,6 @@ pub(super) struct Bootstrap {
     pub(super) token_hash: Option<u64>,
     /// Whether the members came from a peer. They are not passed on, so that they can be corrected.
     is_adopted: bool,
-    /// The factor by which the pings of a cluster are less frequent than usual.
-    interval_factor: u32,
     /// Until when the latest ping from an existing cluster blocks the bootstrap, and its source.
     existing: Option<(Instant, String)>,
     /// The time of the first attempt at a bootstrap with the current members.
@@ -43,7 +41,7 @@ pub(super) struct Bootstrap {
 }
 
 impl Bootstrap {
-    pub(super) fn new(Applicant { settings, data, .. }: &Applicant, interval_factor: u32) -> Self {
+    pub(super) fn new(Applicant { settings, data, .. }: &Applicant) -> Self {
         let (members, token_hash) = match data {
             DiskContents::Restored(first) => (first.members.clone(), Some(first.token_hash)),
             DiskContents::Corrupt(_) => (Vec::new(), settings.token_hash()),
@@ -52,14 +50,7 @@ impl Bootstrap {
             }
             _ => (Vec::new(), settings.token_hash()),
         };
-        Self {
-            members,
-            token_hash,
-            interval_factor,
-            is_adopted: false,
-            existing: None,
-            started_at: None,
-        }
+        Self { members, token_hash, is_adopted: false, existing: None, started_at: None }
     }
 
     pub(super) fn given_members(&self) -> &[Member] {
@@ -77,7 +68,7 @@ impl Bootstrap {
             }
             DiskContents::Restored(_) => {}
             _ if ping.settings_hash == self.settings_hash() => {
-                let until = now + self.interval_factor * PING_LIFETIME;
+                let until = now + own.settings.interval_factor * PING_LIFETIME;
                 self.existing = Some((until, ping.source.clone()));
             }
             _ => {}
@@ -295,7 +286,7 @@ impl Bootstrap {
         peers: &Discovery,
     ) -> Result<(), JoinCause> {
         match own.data {
-            DiskContents::Restored(_) => return self.check_no_predecessor(now),
+            DiskContents::Restored(_) => return self.check_no_predecessor(now, own),
             DiskContents::StateOnly(_) if !self.may_import(own) => {
                 return Err(JoinCause::StateWithoutLog);
             }
@@ -333,11 +324,13 @@ impl Bootstrap {
     }
 
     /// Checks that no working cluster lists this restored replica, as far as pings show.
-    fn check_no_predecessor(&mut self, now: Instant) -> Result<(), JoinCause> {
+    fn check_no_predecessor(&mut self, now: Instant, own: &Applicant) -> Result<(), JoinCause> {
         let waited = now - *self.started_at.get_or_insert(now);
         match self.blocked_by(now) {
             Some(source) => Err(JoinCause::Predecessor(source)),
-            None if waited < self.interval_factor * PING_DELAY => Err(JoinCause::AwaitingPings),
+            None if waited < own.settings.interval_factor * PING_DELAY => {
+                Err(JoinCause::AwaitingPings)
+            }
             None => Ok(()),
         }
     }

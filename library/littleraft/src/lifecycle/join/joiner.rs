@@ -88,13 +88,13 @@ impl Rounds {
 
 impl Joiner {
     /// Returns a joiner that has not sent a request yet.
-    pub(super) fn new(own: Applicant, process: u64, interval_factor: u32) -> Self {
+    pub(super) fn new(own: Applicant, process: u64) -> Self {
         Self {
-            bootstrap: Bootstrap::new(&own, interval_factor),
+            bootstrap: Bootstrap::new(&own),
+            rounds: Rounds { max_factor: own.settings.interval_factor, ..Rounds::default() },
             own,
             process,
             peers: Discovery::default(),
-            rounds: Rounds { max_factor: interval_factor, ..Rounds::default() },
             admission: None,
             outbox: Vec::new(),
             warnings: Vec::new(),

@@ -43,6 +43,7 @@ fn settings(id: u64) -> JoinSettings {
         token: "token".into(),
         allows_growth_from_one: false,
         may_correct_members: false,
+        interval_factor: 1,
         mode: JoinMode::Bootstrap,
         members: voters(3),
         join_at: Vec::new(),
@@ -64,7 +65,6 @@ fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -
             release: (0, 5),
             data,
         },
-        1,
         1,
     )
 }
@@ -334,7 +334,7 @@ fn reply_to_an_earlier_process_is_ignored() {
     assert_eq!(poll(&mut first, START), missing(2));
     peer.handle(START, *first.outbox.remove(0).1);
     let reply = *peer.outbox.remove(0).1;
-    let mut second = Joiner::new(pair(1).own, 2, 1);
+    let mut second = Joiner::new(pair(1).own, 2);
     second.handle(START, reply.clone());
     assert_eq!(poll(&mut second, START), missing(2));
     first.handle(START, reply);
