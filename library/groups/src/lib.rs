@@ -41,7 +41,8 @@
 //!
 //! # Limits
 //!
-//! - A group caches 128 KiB of entries, and has up to 1 MiB in flight to each follower.
+//! - A group caches up to 128 KiB of committed entries until they are applied and replicated, and
+//!   has up to 1 MiB in flight to each follower.
 //! - Its log files are preallocated, and grow from 128 KiB to 4 MiB each.
 //! - Busy groups with at least three voters share their fsyncs through a journal, unless they set
 //!   their own `disk` or turn off self-healing. It takes about 200 MiB of disk space under load, and
