@@ -103,6 +103,24 @@ async fn power_failure_of_all_hosts_loses_no_write() {
     .await;
 }
 
+/// A journal without space is replayed instead of being resumed.
+#[tokio::test(start_paused = true)]
+async fn power_failure_on_full_disks_loses_no_write() {
+    let disks = Disks::default();
+    let test = disks.test();
+    test.run(async |cluster| {
+        (1..=3).for_each(|id| cluster.fill_disk(id));
+        keep_busy(&cluster).await;
+        (1..=3).for_each(|id| cluster.crash(id));
+        assert_eq!(disks.marked(1), [0, 1, 2]);
+        (1..=3).for_each(|id| cluster.restart(id).unwrap());
+        assert_eq!(disks.marked(1), []);
+        cluster.heal();
+        assert_all_writes(&cluster).await;
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn stopped_host_has_only_ordinary_directories() {
     let disks = Disks::default();

@@ -121,7 +121,6 @@ fn startup_makes_the_identity_file_durable() {
             break;
         }
         drop(wal);
-        let disk = disk.after_kill();
         let found = open(&disk).unwrap().1.identity;
         let stored = crate::Wal::identity(&*disk.after_power_cut(), DIR.as_ref()).unwrap();
         assert_eq!(stored, Some(found), "{failing}");

@@ -442,3 +442,19 @@ fn journal_whose_manifest_has_lost_a_segment_is_corrupt() {
     disk.set_bytes("journal/manifest".as_ref(), manifest);
     assert!(matches!(StoredJournal::read(disk, JOURNAL.as_ref()), Err(Error::Corrupt(_))));
 }
+
+#[test]
+fn journal_completes_a_resumed_log_whose_sync_has_failed() {
+    let (disk, journal, mut wal) = joined();
+    // The copies cover several pages of the cache.
+    append(&mut wal, &journal, 1..=60);
+    let disk = disk.after_power_cut();
+    let journal = resume(&disk, &["a"]);
+    let wal = open_in(&disk, "a", &journal).unwrap();
+    disk.take_ops();
+    disk.fail_op(1, ErrorKind::Other);
+    journal.trim().unwrap_err();
+    drop(wal);
+    journal.release("a".as_ref()).unwrap();
+    assert_eq!(count(&open(&disk.after_power_cut(), "a").unwrap()), 60);
+}
