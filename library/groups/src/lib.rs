@@ -47,6 +47,8 @@
 //! - Busy groups with at least three voters share their fsyncs through a journal, unless they set
 //!   their own `disk` or turn off self-healing. It takes about 200 MiB of disk space under load, and
 //!   up to 256 MiB of memory.
+//! - Without their states, 1,000 groups take about 110 MiB of memory when idle, and twice that
+//!   under load.
 //! - A host needs 256 file descriptors, 16 per group, and one more for each 4 MiB of a log beyond
 //!   about 32 MiB. It rejects a group whose first 16 would exceed the hard limit (`ulimit -Hn`).
 //! - If only one group's leader fails, the failover can take the full election timeout of 3 s.
