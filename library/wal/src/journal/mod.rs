@@ -2,8 +2,8 @@
 //!
 //! A log keeps a small batch in memory (`unwritten.rs`), and the batch is durable once the journal
 //! has a copy (`log.rs`). Many batches later reach their segment in one write, after which the
-//! journal drops the copies. It is read only after a crash, and then either continues (`resume.rs`),
-//! or completes its logs (`replay.rs`).
+//! journal drops the copies. It is read only after a crash, and then either continues
+//! (`resume.rs`), or completes its logs (`replay.rs`).
 //!
 //! The journal is itself an ordinary log, with one entry for the copies of each group commit. See
 //! "Journals" in `FORMAT.md` for the invariants.

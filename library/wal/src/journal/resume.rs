@@ -1,7 +1,7 @@
 //! Continues a journal after a crash, so that its logs neither replay nor join it.
 //!
 //! A resumed log is in the state in which its process was killed, so no other rule applies to it
-//! afterward. In any doubt, the log is replayed instead.
+//! afterward. A log that cannot be resumed is replayed instead.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,8 +25,8 @@ use crate::wal::{Options, Wal};
 pub(super) type CrashedLogs = BTreeMap<PathBuf, Mutex<Option<StoredJournal>>>;
 
 impl Journal {
-    /// Continues the journal in `dir`, unless none of the `logs` needs it, or space is low. New marks are derived
-    /// from the `random` number, so that they repeat none of an earlier process.
+    /// Continues the journal in `dir`, unless none of the `logs` needs it, or space is low. New
+    /// marks are derived from the `random` number, so that they repeat none of an earlier process.
     ///
     /// # Errors
     ///

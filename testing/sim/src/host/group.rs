@@ -1,4 +1,4 @@
-//! What a host with groups provides to a replica: its journal, its turns and its threads.
+//! Runs a replica as a group, with its host's journal, limits and shared threads.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
