@@ -34,11 +34,15 @@ impl<M: RawStateMachine> RaftLoop<'_, M> {
             yield_now().await;
         }
         let interest = self.core.read(|core| self.interest(core));
-        let mut timer = interest.deadline.map(|at| self.resources.host.sleep_until(at));
+        // A host rounds distant deadlines so that replicas share a wakeup, which a new timer for the
+        // remaining time would undo.
+        if self.timer.as_ref().map(|(at, _)| *at) != interest.deadline {
+            self.timer = interest.deadline.map(|at| (at, self.resources.host.sleep_until(at)));
+        }
         poll_fn(|context| {
             self.procedures.poll(context);
             if self.has_input(context, &interest)
-                || timer.as_mut().is_some_and(|timer| timer.poll_unpin(context).is_ready())
+                || self.timer.take_if(|(_, timer)| timer.poll_unpin(context).is_ready()).is_some()
             {
                 return Poll::Ready(());
             }
