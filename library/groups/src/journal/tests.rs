@@ -1,12 +1,14 @@
 //! Interleaves the appends of several logs with the work of their journal, on a failing disk.
 
+use std::sync::mpsc::channel;
 use std::task::{Context, Poll, Waker};
+use std::thread;
 
 use futures_util::future::BoxFuture;
 use littleraft::internal::RealHost;
 use littleraft_core::{Entry, EntryKind, HardState, Identity, LogId, SnapshotMeta, Write};
 use littleraft_test_support::fixtures::{pack_files, release_texts, unpack_files};
-use littleraft_test_support::seeds;
+use littleraft_test_support::{FaultyDisk, Watchdog, seeds};
 use littleraft_testing::internal::disk::{Failure, SimDisk};
 use littleraft_testing::internal::executor::Executor;
 use littleraft_testing::internal::random::{Random, mix};
@@ -243,4 +245,20 @@ fn journal_of_each_release_is_replayed() {
         let mut process = process.unwrap();
         assert!((0..GROUPS).all(|group| process.open(group).is_some()));
     }
+}
+
+#[test]
+fn maintenance_does_not_wait_for_an_append() {
+    let _watchdog = Watchdog::start();
+    let disk = FaultyDisk::in_memory();
+    let journal = Journal::create(Arc::new(disk.clone()), "journal".as_ref(), 1, 1 << 20).unwrap();
+    let maintainer = Arc::downgrade(&journal);
+    let (sender, maintained) = channel();
+    disk.before_append(move |_| {
+        let (journal, sender) = (maintainer.upgrade().unwrap(), sender.clone());
+        thread::spawn(move || sender.send(journal.maintain())).join().unwrap().unwrap();
+        Ok(())
+    });
+    journal.append().unwrap();
+    maintained.try_recv().unwrap().unwrap();
 }

@@ -55,7 +55,8 @@ pub struct Journal {
     crashed: CrashedLogs,
     /// Never held during I/O.
     state: Mutex<State>,
-    /// `None` once the journal is closed.
+    /// `None` once the journal is closed. The lock is not fair and the writer holds it almost all
+    /// the time, so nothing else may wait for it until then.
     wal: Mutex<Option<Wal>>,
     maintainer: Mutex<Option<Maintainer>>,
     trimming: Mutex<()>,
@@ -206,12 +207,11 @@ impl Journal {
         let mut state = self.state.lock();
         state.maintained = state.last;
         drop(state);
+        let Some(maintainer) = &*self.maintainer.lock() else { return Ok(()) };
         // Any other error only shows that the check could not be performed.
-        if let Some(Err(lost @ Error::Corrupt(_))) = self.wal.lock().as_ref().map(Wal::check_files)
-        {
+        if let Err(lost @ Error::Corrupt(_)) = maintainer.shared.check_files() {
             return Err(lost);
         }
-        let Some(maintainer) = &*self.maintainer.lock() else { return Ok(()) };
         maintainer.checkpoint()?;
         maintainer.run().map(drop)
     }
