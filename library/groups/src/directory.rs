@@ -1,6 +1,7 @@
 //! The files of a host.
 //!
 //! ```text
+//! ../NAME.volume        exists if the directory is a mount point
 //! lock                  held by the running process
 //! journal               the newest batches of the busy groups, until the host has stopped
 //! groups/7/data         the data directory of group 7
@@ -23,6 +24,7 @@ use littleraft_wal::Wal;
 
 use crate::departure::{Departure, End};
 use crate::error::Error;
+use crate::misplaced::{check_no_restore_nearby, check_volume};
 
 const FILE_BYTES_MAX: usize = 1 << 20;
 
@@ -41,6 +43,7 @@ impl Directory {
     /// # Errors
     /// Fails if the directory is in use, or if the disk fails.
     pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<(Self, Box<dyn DiskLock>), Error> {
+        check_volume(&*disk, root)?;
         check_no_restore_nearby(&*disk, root)?;
         for dir in ["groups", "removed", "trash", "restored"].map(|name| root.join(name)) {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
@@ -106,6 +109,19 @@ impl Directory {
     pub(crate) fn identity(&self, group: u64) -> Option<Identity> {
         // The replica reports such an error when it starts.
         Wal::identity(&*self.disk, &self.data_dir(group)).ok().flatten()
+    }
+
+    /// Fails if the groups belong to another host, whose place this one would take in the rest.
+    pub(crate) fn check_owner(&self, id: u64) -> Result<(), Error> {
+        let owner = |group| Some(self.identity(group)?.replica.0);
+        let mut owners = self.groups()?.into_iter().filter_map(owner);
+        match owners.next() {
+            Some(other) if other != id && owners.all(|owner| owner != id) => {
+                let text = format!("its groups belong to host {other}, but this is host {id}");
+                Err(Error::file("use", &self.root, io::Error::other(text)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the last departure of a group, even if it has since returned.
@@ -204,33 +220,6 @@ impl Directory {
     fn path(&self, parent: &str, group: u64) -> PathBuf {
         self.root.join(parent).join(group.to_string())
     }
-}
-
-/// Fails if a host would start empty, because its groups were restored above or inside its `root`.
-fn check_no_restore_nearby(disk: &dyn Disk, root: &Path) -> Result<(), Error> {
-    let list = |dir: PathBuf| {
-        disk.list(&dir).unwrap_or_default().into_iter().map(move |name| dir.join(name))
-    };
-    let has_restore = |dir: &PathBuf| {
-        // The restore of a single group would end that group wherever it runs.
-        let is_of_host = |group: PathBuf| {
-            matches!(Wal::identity(disk, &group.join("data")), Ok(Some(_)))
-                && matches!(disk.device(&group.join("replaces")), Ok(None))
-        };
-        list(dir.join("restored")).any(is_of_host)
-    };
-    if ["groups", "restored"].iter().any(|name| list(root.join(name)).next().is_some()) {
-        return Ok(());
-    }
-    let mut nearby = root.ancestors().skip(1).map(PathBuf::from).chain(list(root.into()));
-    nearby.find(has_restore).map_or(Ok(()), |other| {
-        let restored = other.join("restored");
-        let text = format!(
-            "its groups were restored into {}; move that directory here",
-            restored.display()
-        );
-        Err(Error::file("start empty in", root, io::Error::other(text)))
-    })
 }
 
 #[cfg(test)]

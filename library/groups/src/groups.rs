@@ -18,6 +18,7 @@ use crate::directory::Directory;
 use crate::error::Error;
 use crate::journal::{HostJournal, TRIM_BYTES};
 use crate::manager::manage;
+use crate::misplaced::check_no_other_data;
 use crate::node::Node;
 use crate::options::Options;
 use crate::platform::Platform;
@@ -81,7 +82,8 @@ impl<M: RawStateMachine> Groups<M> {
     /// the hard limit.
     ///
     /// # Errors
-    /// Returns an error if the options are invalid, or if the directory or the port is unavailable.
+    /// Returns an error if the options are invalid, if the directory or the port is unavailable, if
+    /// the directory has the data of another host or program, or if its volume is no longer mounted.
     pub fn start(
         options: Options,
         start: impl Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync + 'static,
@@ -103,6 +105,9 @@ impl<M: RawStateMachine> Groups<M> {
         // The working directory may change.
         options.dir = path::absolute(&options.dir)
             .map_err(|error| Error::file("resolve", &options.dir, error))?;
+        if disk.is_none() {
+            check_no_other_data(&options.dir)?;
+        }
         let max_descriptors = rlimit::increase_nofile_limit(u64::MAX)
             .map_err(|error| Error::io("cannot raise the limit of open files", error))?;
         let runtime = Runtime::start(options.threads)
@@ -132,6 +137,7 @@ impl<M: RawStateMachine> Groups<M> {
         let host = platform.host.clone();
         let disk = platform.disk.clone().unwrap_or_else(|| Arc::new(RealDisk));
         let (directory, lock) = Directory::open(disk, &options.dir)?;
+        directory.check_owner(options.id)?;
         let endpoint = Endpoint::new(options.id, host.clone());
         let network = listen(endpoint.clone());
         endpoint.connect(network.map_err(|error| Error::io("cannot start the transport", error))?);

@@ -78,6 +78,7 @@
 //! | `runtime` | The shared threads and timers. |
 //! | `journal` | The journal, with which the busy groups share each fsync. |
 //! | `directory` | The files of a host. |
+//! | `misplaced` | Rejects a directory that is not the intended one. |
 //! | `departure` | The record of a group that has left a host. |
 //! | `limits` | The resource limits per group and per process. |
 //! | `turns` | Spreads snapshots and comparisons over time. |
@@ -100,6 +101,7 @@ mod leaders;
 mod limits;
 mod locks;
 mod manager;
+mod misplaced;
 mod node;
 mod options;
 mod platform;

@@ -286,3 +286,42 @@ fn member_needs_a_host_and_a_port() {
         assert!(error.to_string().contains("host:port"), "{error}");
     }
 }
+
+#[test]
+fn directory_of_another_host_or_program_is_rejected() {
+    let hosts = Hosts::new(1);
+    let options = hosts.options(1);
+    let rejection = |options| {
+        let started = Groups::start(options, |_, builder| builder.start(Journal::default));
+        started.unwrap_err().to_string()
+    };
+    let foreign = options.dir.join("journal/monday");
+    fs::create_dir_all(&foreign).unwrap();
+    assert!(rejection(options.clone()).contains("a directory of its own") && foreign.exists());
+    fs::remove_dir_all(&options.dir).unwrap();
+
+    hosts.start::<Journal>(options.clone(), 1).stop().wait().unwrap();
+    let error = rejection(Options::new(2, &options.address, &options.dir));
+    assert!(error.ends_with("its groups belong to host 1, but this is host 2"), "{error}");
+    let single = Replica::builder(1).members(hosts.members.clone()).data_dir(&options.dir);
+    let error = single.start(Journal::default).unwrap_err().to_string();
+    assert!(error.contains("belongs to a host with groups"), "{error}");
+}
+
+#[test]
+fn groups_follow_hosts_that_have_all_moved() {
+    let mut hosts = Hosts::new(2);
+    let old = [1, 2].map(|id| hosts.start::<Journal>(hosts.options(id), 1));
+    write(&old[0], 0, "before");
+    assert!(contains(&old[1], 0, "before"));
+    for groups in old {
+        groups.stop().wait().unwrap();
+    }
+    hosts.members = vec![(1, free_address().to_string()), (2, free_address().to_string())];
+    let new = [1, 2].map(|id| hosts.start::<Journal>(hosts.options(id), 0));
+    new[0].open(0).unwrap().initialize(hosts.members.clone()).wait().unwrap();
+    assert!(contains(&new[0], 0, "before"));
+    for groups in new {
+        groups.stop().wait().unwrap();
+    }
+}

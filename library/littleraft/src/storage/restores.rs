@@ -19,6 +19,11 @@ pub(crate) fn check_no_restore(disk: &dyn Disk, dir: &Path) -> Result<(), StartE
     if !matches!(Wal::identity(disk, dir), Ok(None)) {
         return Ok(());
     }
+    if is_present(disk, &dir.join("groups"))? && is_present(disk, &dir.join("removed"))? {
+        return Err(StartError::Config(format!(
+            "{shown} belongs to a host with groups; choose another `data_dir`"
+        )));
+    }
     let cluster = |dir: &Path| {
         // Without that file, the WAL would list the directory, which may have thousands of groups.
         disk.device(&dir.join("identity")).ok()??;

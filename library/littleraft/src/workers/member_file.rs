@@ -13,8 +13,8 @@ use crate::runtime::host::TaskKind;
 use crate::runtime::time::Backoff;
 use crate::status::shared::SharedStatus;
 use crate::status::{Event, Repair};
-use crate::storage::repairer::Repairer;
 use crate::storage::repairer::member_file::{MemberFile, RepairRecord};
+use crate::storage::repairer::{Repairer, is_mount_point};
 use crate::workers::Workers;
 
 /// The delay before a failed write is repeated.
@@ -149,7 +149,7 @@ impl MemberFileWriter {
         }
         // A failed lookup must not erase the record that the directory is a mount point.
         let was_mounted = self.file.as_ref().is_some_and(|file| file.is_mounted);
-        let is_mounted = self.repairer.is_mount_point(&self.repairer.dir);
+        let is_mounted = is_mount_point(&*self.repairer.disk, &self.repairer.dir);
         let mut file = MemberFile {
             identity: self.identity,
             members,

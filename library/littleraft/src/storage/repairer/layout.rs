@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{self, Path, PathBuf};
 
+use littleraft_wal::Disk;
+
 use super::Repairer;
 use crate::error::StartError;
 use crate::storage::{device, is_present};
@@ -23,7 +25,7 @@ impl Repairer {
         };
         let problem = if resolve(&self.dir).join("snapshots").starts_with(&state) {
             "contains the replica's other files"
-        } else if self.is_mount_point(&state)? {
+        } else if is_mount_point(&*self.disk, &state)? {
             "is a mount point"
         } else {
             return Ok(());
@@ -34,15 +36,19 @@ impl Repairer {
             state.display()
         )))
     }
+}
 
-    pub(crate) fn is_mount_point(&self, dir: &Path) -> Result<bool, StartError> {
-        let Some(own) = device(&*self.disk, dir)? else {
-            return Ok(false);
-        };
-        match path::absolute(dir).ok().as_deref().and_then(Path::parent) {
-            Some(parent) => Ok(device(&*self.disk, parent)? != Some(own)),
-            None => Ok(true),
-        }
+/// Returns whether `dir` exists, and is on another file system than its parent.
+///
+/// # Errors
+/// Fails if either is inaccessible.
+pub fn is_mount_point(disk: &dyn Disk, dir: &Path) -> Result<bool, StartError> {
+    let Some(own) = device(disk, dir)? else {
+        return Ok(false);
+    };
+    match path::absolute(dir).ok().as_deref().and_then(Path::parent) {
+        Some(parent) => Ok(device(disk, parent)? != Some(own)),
+        None => Ok(true),
     }
 }
 

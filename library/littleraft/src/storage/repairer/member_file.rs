@@ -11,7 +11,7 @@ use bytes::Bytes;
 use littleraft_core::{Codec, Identity, Member, Membership, codec};
 use minicbor::{Decode, Encode};
 
-use super::Repairer;
+use super::{Repairer, is_mount_point};
 use crate::error::{FatalCause, StartError};
 use crate::storage::is_present;
 
@@ -107,7 +107,7 @@ impl Repairer {
         let file = self.read_either_copy()?;
         // A directory that still has the inner copy was moved deliberately.
         let was_mounted = file.as_ref().is_some_and(|file| file.is_mounted);
-        if was_mounted && !self.is_mount_point(&self.dir)? && !self.has_inner_copy()? {
+        if was_mounted && !is_mount_point(&*self.disk, &self.dir)? && !self.has_inner_copy()? {
             let dir = self.dir.clone();
             let member_file = self.member_file_path()?;
             return Err(FatalCause::NotMounted { dir, member_file }.into());

@@ -13,6 +13,7 @@ use littleraft_wal::{Disk, RealDisk};
 
 use crate::error::{StartError, StorageError};
 
+pub use self::layout::is_mount_point;
 pub use self::member_file::MemberFile;
 
 /// The subdirectory of the data directory that holds the old data until a repair completes.
