@@ -6,6 +6,7 @@
 //! journal               the newest batches of the busy groups, until the host has stopped
 //! groups/7/data         the data directory of group 7
 //! groups/7/data.member  its member file
+//! creating/7            its initial members in CBOR, from `create` until it has a leader
 //! removed/3             the last `Departure` of group 3 from this host, in CBOR; empty in 0.3.0
 //! trash/3               the files of group 3, while they are being deleted
 //! restored/7            what the `restore` command has written, until it replaces `groups/7`
@@ -28,6 +29,9 @@ use crate::misplaced::{check_no_restore_nearby, check_volume};
 
 const FILE_BYTES_MAX: usize = 1 << 20;
 
+/// The id and the address of each initial member.
+pub(crate) type Members = Vec<(u64, String)>;
+
 /// The directory of a host.
 #[derive(Clone)]
 pub struct Directory {
@@ -45,7 +49,9 @@ impl Directory {
     pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<(Self, Box<dyn DiskLock>), Error> {
         check_volume(&*disk, root)?;
         check_no_restore_nearby(&*disk, root)?;
-        for dir in ["groups", "removed", "trash", "restored"].map(|name| root.join(name)) {
+        for dir in
+            ["groups", "creating", "removed", "trash", "restored"].map(|name| root.join(name))
+        {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
         }
         let lock = disk.lock(&root.join("lock")).map_err(|error| match error.kind() {
@@ -124,6 +130,35 @@ impl Directory {
         }
     }
 
+    /// Returns the groups whose creation has not been completed.
+    pub(crate) fn creations(&self) -> Result<Vec<u64>, Error> {
+        self.ids("creating")
+    }
+
+    /// Returns the initial members of such a group.
+    pub(crate) fn creation(&self, group: u64) -> Result<Option<Members>, Error> {
+        let bytes = self.read(&self.path("creating", group))?;
+        Ok(bytes.and_then(|bytes| minicbor::decode(&bytes).ok()))
+    }
+
+    pub(crate) fn begin_creation(&self, group: u64, members: &Members) -> Result<(), Error> {
+        if self.creation(group)?.as_ref() == Some(members) {
+            return Ok(());
+        }
+        let path = self.path("creating", group);
+        let written = self.disk.replace_file(&path, &to_cbor(members));
+        written.map_err(|error| Error::file("write", &path, error))
+    }
+
+    /// A crash may undo this, after which the creation is repeated without any effect.
+    pub(crate) fn end_creation(&self, group: u64) -> Result<(), Error> {
+        let path = self.path("creating", group);
+        match self.disk.remove(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(|error| Error::file("delete", &path, error)),
+        }
+    }
+
     /// Returns the last departure of a group, even if it has since returned.
     pub(crate) fn departure(&self, group: u64) -> Result<Option<Departure>, Error> {
         let bytes = self.read(&self.path("removed", group))?;
@@ -138,9 +173,7 @@ impl Directory {
         let kept = self.path("kept", group);
         let trash = self.path("trash", group);
         let remove = || -> io::Result<()> {
-            let mut record = Vec::new();
-            minicbor::encode(departure, &mut record).expect("vector should grow");
-            self.disk.replace_file(&self.path("removed", group), &record)?;
+            self.disk.replace_file(&self.path("removed", group), &to_cbor(departure))?;
             match departure.end {
                 Some(End::Restored) if self.disk.device(&dir)?.is_none() => return Ok(()),
                 Some(End::Restored) => return self.move_dir(&dir, &self.unused_dir(&kept)?),
@@ -220,6 +253,12 @@ impl Directory {
     fn path(&self, parent: &str, group: u64) -> PathBuf {
         self.root.join(parent).join(group.to_string())
     }
+}
+
+fn to_cbor(value: impl minicbor::Encode<()>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    minicbor::encode(value, &mut bytes).expect("vector should grow");
+    bytes
 }
 
 #[cfg(test)]

@@ -160,7 +160,7 @@ impl<M: RawStateMachine> Groups<M> {
     /// host. Call it on any one of them, and the others follow.
     ///
     /// The group starts once all of them are up, for which [`Replica::started`] and all requests
-    /// wait. This method does not.
+    /// wait. This method does not, and this host continues the creation even after a restart.
     ///
     /// It is safe to repeat the call, which returns the existing replica, as long as one of the
     /// listed hosts has or has had the group on its current disk. Otherwise, it creates a second

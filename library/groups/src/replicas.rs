@@ -18,7 +18,7 @@ use littleraft::{Builder, Replica};
 use parking_lot::{Mutex, RwLock};
 
 use crate::departure::{Departure, End, Notice};
-use crate::directory::Directory;
+use crate::directory::{Directory, Members};
 use crate::error::Error;
 use crate::limits::{self, Limits};
 use crate::locks::Locks;
@@ -77,25 +77,22 @@ impl<M: RawStateMachine> Replicas<M> {
 
 /// The methods for the application.
 impl<M: RawStateMachine> Replicas<M> {
-    pub(crate) fn create(
-        &self,
-        group: u64,
-        members: Vec<(u64, String)>,
-    ) -> Result<Replica<M>, Error> {
+    pub(crate) fn create(&self, group: u64, members: Members) -> Result<Replica<M>, Error> {
         let _lock = self.locks.lock(group);
         let departure = self.directory.departure(group)?;
         if let Some(replica) = self.node.running(group) {
-            if departure.is_none()
-                && let Some(Err(source)) = replica.initialize(members).now_or_never()
-            {
-                return Err(Error::Start { group, source });
+            if departure.is_none() {
+                if let Some(Err(source)) = replica.initialize(members.clone()).now_or_never() {
+                    return Err(Error::Start { group, source });
+                }
+                self.record_creation(group, &members)?;
             }
             return Ok(replica);
         }
         let link = self.prepare(group)?;
         // `prepare` may have recorded a departure.
         match self.directory.departure(group)? {
-            None => self.launch(group, link, Some(members)),
+            None => self.launch_new(group, link, members),
             Some(_) if self.directory.contains(group)? => self.launch(group, link, None),
             Some(departure) if departure.is_deletion() => Err(Error::Deleted(group)),
             Some(_) => Err(Error::Removed(group)),
@@ -140,7 +137,8 @@ impl<M: RawStateMachine> Replicas<M> {
         self.awaited.lock().contains(&group)
     }
 
-    /// Starts a group if it has a directory, or if it has sent an acceptable `invitation`.
+    /// Starts a group if it has a directory, if it is being created, or if it has sent an acceptable
+    /// `invitation`.
     pub(crate) fn resume(&self, group: u64, invitation: Option<&Contact>) -> Result<(), Error> {
         let _lock = self.locks.lock(group);
         if !self.needs_start(group) {
@@ -150,10 +148,12 @@ impl<M: RawStateMachine> Replicas<M> {
         let departure = self.directory.departure(group)?;
         let is_invited =
             invitation.is_some_and(|contact| accepts_invitation(departure.as_ref(), contact));
-        if is_invited || self.directory.contains(group)? {
-            self.launch(group, link, None)?;
+        let is_new = departure.is_none() && self.directory.creation(group)?.is_some();
+        if is_invited || is_new || self.directory.contains(group)? {
+            self.launch(group, link, None).map(drop)
+        } else {
+            self.directory.end_creation(group)
         }
-        Ok(())
     }
 
     /// Discards a stopped replica if `departure` covers it or it is empty, or else starts it again.
@@ -272,15 +272,37 @@ impl<M: RawStateMachine> Replicas<M> {
         Ok(())
     }
 
+    /// Stores the members of a group that has not started, so that its creation outlives a crash.
+    /// Nothing could otherwise distinguish it from a group whose majority has lost its disks.
+    fn record_creation(&self, group: u64, members: &Members) -> Result<(), Error> {
+        match self.directory.identity(group).and_then(|own| own.joined_cluster()) {
+            Some(_) => Ok(()),
+            None => self.directory.begin_creation(group, members),
+        }
+    }
+
+    /// Starts a group with initial members. The host does not repeat a creation that has failed.
+    fn launch_new(&self, group: u64, link: Link, members: Members) -> Result<Replica<M>, Error> {
+        self.record_creation(group, &members)?;
+        let started = self.launch(group, link, Some(members));
+        if started.is_err() && !self.directory.contains(group)? {
+            self.node.forget(group);
+            self.directory.end_creation(group)?;
+        }
+        started
+    }
+
     fn launch(
         &self,
         group: u64,
         link: Link,
-        members: Option<Vec<(u64, String)>>,
+        mut members: Option<Members>,
     ) -> Result<Replica<M>, Error> {
         let _span = tracing::error_span!(parent: None, "group", group).entered();
         if self.directory.departure(group)?.is_some() {
             link.forbid_creation();
+        } else if members.is_none() {
+            members = self.directory.creation(group)?;
         }
         let Options { id, address, .. } = &self.options;
         let builder = match members {

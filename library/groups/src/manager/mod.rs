@@ -3,6 +3,7 @@
 //! | If | The host |
 //! |---|---|
 //! | A group is on the disk but not open, or has failed | Starts it, with a backoff. |
+//! | A crash has interrupted a creation | Continues it. |
 //! | A working or a new group lists this host | Starts an empty replica, which joins. |
 //! | A replica was removed, or its group was deleted | Records that, and deletes the files. |
 //! | A replica has had no leader for a while | Sends inquiries to other hosts (`inquiries.rs`). |
@@ -28,7 +29,7 @@ use crate::error::Error;
 use crate::replicas::{Replicas, accepts_invitation};
 use crate::transport::{Contact, Signal, TICK};
 
-/// The interval at which the host looks for restored groups.
+/// The interval at which the host looks for restored and new groups.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Manager<M: RawStateMachine> {
@@ -58,7 +59,7 @@ impl<M: RawStateMachine> Manager<M> {
     fn step(&mut self) {
         let node = self.replicas.node.clone();
         self.now = node.host.monotonic();
-        if let Err(error) = self.find_restored() {
+        if let Err(error) = self.check_directory() {
             tracing::warn!("{error}");
         }
         let leaderless = node.without_leader();
@@ -77,11 +78,20 @@ impl<M: RawStateMachine> Manager<M> {
         self.jobs.poll(&self.replicas, self.now);
     }
 
-    fn find_restored(&mut self) -> Result<(), Error> {
-        if self.now >= self.list_at {
-            self.list_at = self.now + LIST_INTERVAL;
-            for group in self.replicas.directory.restored()? {
-                self.jobs.add(group, Job::Restore);
+    fn check_directory(&mut self) -> Result<(), Error> {
+        if self.now < self.list_at {
+            return Ok(());
+        }
+        self.list_at = self.now + LIST_INTERVAL;
+        let Replicas { node, directory, .. } = &*self.replicas;
+        for group in directory.restored()? {
+            self.jobs.add(group, Job::Restore);
+        }
+        for group in directory.creations()? {
+            if node.leaders.has_leader(group) {
+                directory.end_creation(group)?;
+            } else if self.replicas.needs_start(group) {
+                self.jobs.add(group, Job::Start(None));
             }
         }
         Ok(())

@@ -131,6 +131,18 @@ async fn group_cannot_choose_its_directory() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rejected_creation_leaves_nothing() {
+    let test = test(1);
+    test.run(async |cluster| {
+        let groups = cluster.groups(1);
+        groups.create(9, [(2, cluster.address(2))]).unwrap_err();
+        sleep(5 * SECOND).await;
+        assert!(matches!(groups.get(9), Err(Error::NotOpen(9))));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_start_is_repeated_with_a_backoff() {
     static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
     let app = App::groups(1, |group, builder, _| {

@@ -62,6 +62,47 @@ async fn creation_can_be_repeated_after_all_hosts_have_restarted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn interrupted_creation_continues_so_that_the_group_can_be_deleted() {
+    for delay in [0, 2] {
+        let test = test(1);
+        test.run(async |cluster| {
+            cluster.crash(3);
+            cluster.groups(1).create(7, members(&cluster)).unwrap();
+            sleep(delay * SECOND).await;
+            (1..=2).for_each(|id| cluster.restart(id).unwrap());
+            let error = cluster.groups(1).delete(7).await.unwrap_err().to_string();
+            assert!(error.ends_with("waiting for replica 3"), "{error}");
+            cluster.restart(3).unwrap();
+            cluster.groups(1).delete(7).await.unwrap();
+            await_hosts(&cluster, 7, &[]).await;
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn wiped_majority_is_not_an_interrupted_creation() {
+    let test = test(1);
+    test.run(async |cluster| {
+        write_all(&cluster, 3, "paid").await;
+        let durable = cluster.replica(3).status().applied;
+        sleep(SECOND).await;
+        cluster.crash(3);
+        for id in 1..=2 {
+            cluster.wipe(id);
+            cluster.restart(id).unwrap();
+            cluster.groups(id).create(0, members(&cluster)).unwrap();
+            cluster.restart(id).unwrap();
+        }
+        cluster.groups(1).delete(0).await.unwrap_err();
+        cluster.restart(3).unwrap();
+        cluster.groups(1).delete(0).await.unwrap_err();
+        assert!(cluster.replica(3).status().last_index >= durable);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_host_that_remembers_a_group_prevents_a_second_creation() {
     let test = test(1);
     test.run(async |cluster| {
