@@ -21,6 +21,9 @@ pub(crate) struct Departure {
     /// The last known members, which may have a later departure.
     #[n(3)]
     pub(crate) addresses: Vec<String>,
+    /// The earlier clusters of the group that have ended, whose members may still return.
+    #[n(4)]
+    pub(crate) predecessors: Option<Vec<u64>>,
 }
 
 /// The reason why a cluster has ended on all hosts.
@@ -50,7 +53,31 @@ impl Departure {
     /// Returns the departure of one directory from a cluster that continues.
     pub(crate) fn of(identity: Identity, addresses: Vec<String>) -> Self {
         let directory_id = Some(identity.directory_id);
-        Self { cluster: identity.joined_cluster(), directory_id, end: None, addresses }
+        Self { cluster: identity.joined_cluster(), directory_id, addresses, ..Self::default() }
+    }
+
+    /// Keeps the ends that the `earlier` record has, because this one replaces it.
+    pub(crate) fn inherit(&mut self, earlier: &Self) {
+        let mut clusters: Vec<u64> = earlier.ended().chain(self.ended()).collect();
+        clusters.retain(|cluster| !self.ends(*cluster));
+        clusters.sort_unstable();
+        clusters.dedup();
+        self.predecessors = (!clusters.is_empty()).then_some(clusters);
+    }
+
+    /// Returns all clusters that have ended according to this record.
+    pub(crate) fn ended(&self) -> impl Iterator<Item = u64> {
+        let last = self.cluster.filter(|_| self.end.is_some());
+        self.predecessors.iter().flatten().copied().chain(last)
+    }
+
+    /// Returns what this record means for a member of `cluster`.
+    pub(crate) fn for_cluster(&self, cluster: u64) -> Self {
+        if self.predecessors.iter().flatten().any(|ended| *ended == cluster) {
+            Self { cluster: Some(cluster), end: Some(End::Restored), ..Self::default() }
+        } else {
+            self.clone()
+        }
     }
 
     pub(crate) fn is_deletion(&self) -> bool {
@@ -77,7 +104,13 @@ mod tests {
         let decode = |end: u8| minicbor::decode::<Departure>(&[0x84, 1, 2, end, 0x81, 0x61, b'a']);
         let addresses = vec!["a".into()];
         let end = Some(End::Deleted);
-        let expected = Departure { cluster: Some(1), directory_id: Some(2), end, addresses };
+        let expected = Departure {
+            cluster: Some(1),
+            directory_id: Some(2),
+            end,
+            addresses,
+            predecessors: None,
+        };
         assert_eq!(decode(0).unwrap(), expected);
         assert_eq!(decode(1).unwrap().end, Some(End::Restored));
         decode(2).unwrap_err();

@@ -206,7 +206,7 @@ impl<M: RawStateMachine> Replicas<M> {
         let addresses = members.map(|member| member.address.clone()).collect();
         match self.directory.identity(group) {
             Some(identity) => Departure { end, ..Departure::of(identity, addresses) },
-            None => Departure { cluster, directory_id: None, end, addresses },
+            None => Departure { cluster, end, addresses, ..Departure::default() },
         }
     }
 }
@@ -247,6 +247,7 @@ impl<M: RawStateMachine> Replicas<M> {
         let mut own = self.own_departure(group, None);
         own.end = Some(End::Restored);
         own.cluster = own.cluster.or(last.cluster).or(replaced);
+        own.predecessors = replaced.map(|cluster| vec![cluster]);
         own.addresses.extend(last.addresses);
         self.depart(group, own)
     }
@@ -256,6 +257,7 @@ impl<M: RawStateMachine> Replicas<M> {
         departure.addresses.retain(|address| *address != self.options.address);
         departure.addresses.sort_unstable();
         departure.addresses.dedup();
+        departure.inherit(&self.directory.departure(group)?.unwrap_or_default());
         // Those files are kept.
         if departure.end == Some(End::Restored) {
             self.complete_log(group);
@@ -299,8 +301,8 @@ impl<M: RawStateMachine> Replicas<M> {
         mut members: Option<Members>,
     ) -> Result<Replica<M>, Error> {
         let _span = tracing::error_span!(parent: None, "group", group).entered();
-        if self.directory.departure(group)?.is_some() {
-            link.forbid_creation();
+        if let Some(departure) = self.directory.departure(group)? {
+            link.set_departure(departure);
         } else if members.is_none() {
             members = self.directory.creation(group)?;
         }
@@ -352,7 +354,7 @@ impl<M: RawStateMachine> Replicas<M> {
 /// never takes part in a second creation, and a directory that it has discarded stays discarded.
 pub(crate) fn accepts_invitation(departure: Option<&Departure>, invitation: &Contact) -> bool {
     departure.is_none_or(|departure| {
-        invitation.cluster.is_some_and(|cluster| !departure.ends(cluster))
+        invitation.cluster.is_some_and(|cluster| departure.ended().all(|ended| ended != cluster))
             && departure.directory_id != Some(invitation.directory_id)
     })
 }

@@ -12,6 +12,7 @@ use littleraft::raw::{Kind, RawStateMachine, Snapshot, Stager};
 use littleraft_core::{ClusterTime, LogId, ReplicaId};
 
 use super::error::{Cause, Error};
+use super::recover::RecoveryEnv;
 use super::restore::{Restoration, restore_view};
 
 /// The start of the header. It is followed by five numbers in little-endian order.
@@ -126,22 +127,37 @@ impl Backup {
     /// Also fails if `input` is not this backup, or if a required `stager` is missing.
     pub fn restore_cluster(
         &self,
-        mut input: impl Read + Send + 'static,
+        input: impl Read + Send + 'static,
         dir: &Path,
         restoration: &Restoration,
         stager: Option<&dyn Stager>,
     ) -> Result<u64, Error> {
-        if self.header.has_stager && stager.is_none() {
-            return Err(Cause::NeedsStager.into());
-        }
-        let header = Header::read(&mut input).map_err(|error| {
-            Cause::Corrupt(format!("the backup has changed or is unreadable: {error}"))
-        })?;
-        if header != self.header {
-            return Err(Cause::Corrupt("the backup has changed".into()).into());
-        }
-        restore_view(dir, restoration, BackupState(Some(input)), stager)
+        restore_backup_in(&RecoveryEnv::for_new_cluster()?, self, input, dir, restoration, stager)
     }
+}
+
+/// Like [`Backup::restore_cluster`], but with a custom environment.
+///
+/// # Errors
+/// See [`Backup::restore_cluster`].
+pub fn restore_backup_in(
+    env: &RecoveryEnv,
+    backup: &Backup,
+    mut input: impl Read + Send + 'static,
+    dir: &Path,
+    restoration: &Restoration,
+    stager: Option<&dyn Stager>,
+) -> Result<u64, Error> {
+    if backup.header.has_stager && stager.is_none() {
+        return Err(Cause::NeedsStager.into());
+    }
+    let header = Header::read(&mut input).map_err(|error| {
+        Cause::Corrupt(format!("the backup has changed or is unreadable: {error}"))
+    })?;
+    if header != backup.header {
+        return Err(Cause::Corrupt("the backup has changed".into()).into());
+    }
+    restore_view(env, dir, restoration, BackupState(Some(input)), stager)
 }
 
 /// The state machine's part of an exported snapshot. It can be written only once.

@@ -33,6 +33,7 @@ pub use self::restore::{Restoration, restore_cluster};
 /// Items for the simulator and the library's tests, which may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::offline::backup::restore_backup_in;
     pub use crate::offline::error::Cause;
     pub use crate::offline::recover::{RecoveryEnv, recover_cluster_in};
     pub use crate::offline::restore::restore_cluster_in;

@@ -217,6 +217,7 @@ pub fn restore_cluster_in(
 
 /// Creates a data directory whose snapshot is `view`, and returns the new cluster id.
 pub(crate) fn restore_view(
+    env: &RecoveryEnv,
     dir: &Path,
     restoration: &Restoration,
     view: impl Snapshot,
@@ -224,8 +225,7 @@ pub(crate) fn restore_view(
 ) -> Result<u64, Error> {
     let sessions = restoration.sessions().to_bytes();
     let mut snapshot = FullSnapshot { sessions, view };
-    let env = RecoveryEnv::for_new_cluster()?;
-    let mut storage = create_storage(&env, dir, restoration)?;
+    let mut storage = create_storage(env, dir, restoration)?;
     let base = restoration.base();
     if let Some(stager) = stager {
         let mut placeholder =

@@ -111,7 +111,8 @@ pub(super) fn answer<M: RawStateMachine>(
 ) -> Result<(), Error> {
     let node = &replicas.node;
     let replica = node.running(group);
-    if let Some(departure) = replicas.directory.departure(group)?
+    let departure = replicas.directory.departure(group)?;
+    if let Some(departure) = departure.map(|last| last.for_cluster(asker.cluster))
         && (replica.is_none() || departure.ends(asker.cluster))
     {
         node.endpoint.notify(&address, group, &Notice::Departure(departure));

@@ -127,6 +127,7 @@ impl<M: RawStateMachine> Manager<M> {
         }
         match directory.departure(group)? {
             Some(departure) if !accepts_invitation(Some(&departure), &contact) => {
+                let departure = departure.for_cluster(contact.cluster.unwrap_or_default());
                 node.endpoint.notify(&contact.source, group, &Notice::Departure(departure));
             }
             _ => {

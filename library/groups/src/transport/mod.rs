@@ -30,7 +30,7 @@ use self::peers::{Failure, Peers, Reason};
 pub(crate) use self::peers::{PeerStatus, TICK};
 use self::signals::Signals;
 pub(crate) use self::signals::{Contact, Signal};
-use crate::departure::Notice;
+use crate::departure::{Departure, Notice};
 use crate::error::Error;
 use crate::runtime::defer_wakeups;
 
@@ -61,8 +61,8 @@ pub struct Endpoint {
 struct Route {
     /// A group that is being opened or removed has none.
     inbox: Option<Inbox>,
-    /// Whether the replica may take part in the creation of its group.
-    may_create: bool,
+    /// The last departure, if the group has been on this host before.
+    departure: Option<Departure>,
 }
 
 littleraft_core::impl_debug!(Endpoint { id });
@@ -132,7 +132,7 @@ impl Endpoint {
         if inboxes.contains_key(&group) {
             return Err(Error::InUse(group));
         }
-        inboxes.insert(group, Route { inbox: None, may_create: true });
+        inboxes.insert(group, Route { inbox: None, departure: None });
         Ok(Link(Arc::new(Registration { endpoint: self.clone(), group })))
     }
 
@@ -227,14 +227,34 @@ impl Endpoint {
             self.signals.lock().push(group, Signal::Contact(contact));
         }
         match self.inboxes.read().get(&group) {
-            Some(Route { inbox: Some(inbox), may_create: true }) => inbox.deliver(message),
-            Some(Route { inbox: Some(inbox), .. }) => inbox.deliver(without_creation(message)),
+            Some(Route { inbox: Some(inbox), departure: None }) => inbox.deliver(message),
+            Some(Route { inbox: Some(inbox), departure: Some(departure) }) => {
+                if !self.reject_if_ended(group, departure, message.contents()) {
+                    inbox.deliver(without_creation(message));
+                }
+            }
             _ if message.contents().to.replica.0 == self.id => {
                 let now = self.host.monotonic();
                 self.signals.lock().record_absence(now, group, message.contents());
             }
             _ => {}
         }
+    }
+
+    /// Returns whether a message comes from a cluster that has ended, and informs its sender. A
+    /// restored replica must not receive it, because it would stop for that cluster.
+    fn reject_if_ended(
+        &self,
+        group: u64,
+        departure: &Departure,
+        message: &littleraft_core::Message,
+    ) -> bool {
+        let has_ended = departure.ended().any(|cluster| cluster == message.cluster);
+        if has_ended && let Body::Ping(ping) = &message.body {
+            let notice = Notice::Departure(departure.for_cluster(message.cluster));
+            self.notify(&ping.source, group, &notice);
+        }
+        has_ended
     }
 
     fn report(&self, failures: impl IntoIterator<Item = Failure>) {
@@ -275,9 +295,10 @@ struct Registration {
 }
 
 impl Link {
-    /// Keeps the replica out of any creation of its group, which is known to have existed.
-    pub(crate) fn forbid_creation(&self) {
-        self.update(|route| route.may_create = false);
+    /// Keeps the replica out of any creation of its group, and away from the clusters that have
+    /// ended.
+    pub(crate) fn set_departure(&self, departure: Departure) {
+        self.update(|route| route.departure = Some(departure));
     }
 
     fn update(&self, change: impl FnOnce(&mut Route)) {

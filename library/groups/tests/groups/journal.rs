@@ -114,7 +114,7 @@ async fn power_failure_on_full_disks_loses_no_write() {
         (1..=3).for_each(|id| cluster.crash(id));
         assert_eq!(disks.marked(1), [0, 1, 2]);
         (1..=3).for_each(|id| cluster.restart(id).unwrap());
-        assert_eq!(disks.marked(1), []);
+        assert!(disks.marked(1).is_empty());
         cluster.heal();
         assert_all_writes(&cluster).await;
     })
@@ -219,7 +219,7 @@ async fn group_that_could_not_be_repaired_stays_out_of_the_journal() {
         let test = disks.test_with(config).replicas(voters);
         test.run(async |cluster| {
             keep_busy(&cluster).await;
-            assert_eq!(disks.marked(1), []);
+            assert!(disks.marked(1).is_empty());
         })
         .await;
     }

@@ -1,5 +1,6 @@
 //! Tests of whole hosts. All but those in `threads` run on virtual time.
 
+mod backups;
 mod churn;
 mod common;
 mod failover;
@@ -10,5 +11,6 @@ mod leaders;
 mod lifecycle;
 mod placement;
 mod progress;
+mod restore;
 mod threads;
 mod upgrade;

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::SystemTime;
 use std::{fs, io};
 
 use littleraft::Builder;
@@ -22,7 +23,7 @@ use send_wrapper::SendWrapper;
 use super::hosts::{Hosts, address};
 use super::shared::{Listener, Payload, Transport};
 use super::{App, TestCluster};
-use crate::internal::disk::LOG_DIR;
+use crate::internal::disk::{LOG_DIR, SimDisk};
 
 /// The journal is trimmed early, so that short tests cover that.
 const TRIM_BYTES: usize = 16 << 10;
@@ -63,6 +64,13 @@ impl<M: RawStateMachine> TestCluster<M> {
         app: &App<N>,
     ) -> Result<Groups<N>, StartError> {
         start(&self.hosts, id, app).map_err(into_start_error)
+    }
+
+    /// Returns the disk and the wall clock of a host, for the tests of our offline tools.
+    #[doc(hidden)]
+    pub fn disk_and_clock(&self, id: u64) -> (SimDisk, SystemTime) {
+        let disk = self.hosts.get(id).hardware.disk.clone();
+        (disk, self.hosts.new_process(id, id.to_string(), None).1.now().wall)
     }
 
     /// Creates the application's groups on the initial members, and waits for their leaders.
