@@ -26,6 +26,7 @@ use crate::replicas::Replicas;
 use crate::runtime::{Runtime, request_blocking};
 use crate::transport::{Endpoint, Network, Report, tcp};
 use crate::upgrade::finish_upgrade;
+use crate::versions::Versions;
 
 /// The groups of this host, each of which has an id and runs the state machine `M`.
 ///
@@ -148,7 +149,7 @@ impl<M: RawStateMachine> Groups<M> {
             Directory::data_dirs,
             platform.trim_bytes,
         );
-        let node = Node::start(host.clone(), endpoint, journal, lock)?;
+        let node = Node::start(host.clone(), endpoint, journal, Versions::new(&present), lock)?;
         let replicas = Replicas::new(options, node, directory, platform, Box::new(start));
         let handle = Handle(Arc::new(replicas));
         host.spawn_worker(TaskKind::Lifecycle, Box::pin(manage(handle.0.clone(), present)))
@@ -294,18 +295,18 @@ impl<M: RawStateMachine> Groups<M> {
         self.node().is_draining.store(false, Ordering::Relaxed);
     }
 
-    /// [Finishes the upgrade](Replica::finish_upgrade) of every group that exists on this host. Call
-    /// it once all hosts run the new binary, and on each host unless this one has all groups. It
-    /// blocks on the disk to list the groups.
+    /// [Finishes the upgrade](Replica::finish_upgrade) of every group on this host. Call it once
+    /// all hosts run the new binary, and on each host unless this one has all groups.
+    ///
+    /// Until then, a new group takes the lowest version of the groups on its hosts. One that is
+    /// created or moved during the call may follow a few seconds after it.
     ///
     /// # Errors
     /// Returns [`Error::NotUpgraded`] without any effect if another host has an older binary or
     /// does not respond. Otherwise, returns the error of the first group that has failed or is not
     /// open, and upgrades the others nevertheless. It is safe to retry.
     pub fn finish_upgrade(&self) -> Pending<(), Error> {
-        let node = self.node().clone();
-        let groups = self.list();
-        self.node().spawn_request(async move { finish_upgrade(&node, groups?).await })
+        self.node().spawn_request(finish_upgrade(self.replicas().clone()))
     }
 
     /// Calls `listener` for each event of each group, like [`Builder::observer`]. It must neither

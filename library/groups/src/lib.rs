@@ -73,6 +73,7 @@
 //! | `manager` | The loop that decides which groups a host runs. |
 //! | `replicas` | Opens and discards replicas. |
 //! | `node` | The state of a running host, and its background task. |
+//! | `versions` | Finds the version of a new group. |
 //! | `leaders` | Spreads the leaders over the hosts. |
 //! | `transport` | The shared connections, and the detection of failed hosts. |
 //! | `runtime` | The shared threads and timers. |
@@ -110,6 +111,7 @@ mod runtime;
 mod transport;
 mod turns;
 mod upgrade;
+mod versions;
 
 pub use self::error::Error;
 pub use self::groups::{Groups, HostStatus};

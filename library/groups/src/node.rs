@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, select};
 use littleraft::disk::DiskLock;
 use littleraft::error::{StopReason, TransferError};
-use littleraft::internal::{Host, Latch, RELEASE, RequestError, TaskKind, VERSIONS_RELEASE};
+use littleraft::internal::{Binary, Host, Latch, RELEASE, RequestError, TaskKind};
 use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::{Pending, Replica};
@@ -19,6 +19,7 @@ use crate::error::Error;
 use crate::journal::HostJournal;
 use crate::leaders::{Balancer, Leaders};
 use crate::transport::{Endpoint, Report, TICK};
+use crate::versions::Versions;
 
 /// The number of ticks between two rounds of balancing, within which the heartbeats show the effect
 /// of the previous round.
@@ -34,6 +35,9 @@ pub(crate) struct Node<M: RawStateMachine> {
     pub(crate) journal: HostJournal,
     /// The outcome of the last start of each group.
     replicas: RwLock<BTreeMap<u64, Result<Replica<M>, Error>>>,
+    pub(crate) versions: Mutex<Versions>,
+    /// Whether `finish_upgrade` has found all hosts upgraded.
+    pub(crate) is_upgraded: AtomicBool,
     pub(crate) is_draining: AtomicBool,
     pub(crate) admin_port: Mutex<Option<u16>>,
     is_stopping: AtomicBool,
@@ -47,6 +51,7 @@ impl<M: RawStateMachine> Node<M> {
         host: Arc<dyn Host>,
         endpoint: Arc<Endpoint>,
         journal: HostJournal,
+        versions: Versions,
         lock: Box<dyn DiskLock>,
     ) -> Result<Arc<Self>, Error> {
         let resources = Resources { endpoint: endpoint.clone(), _lock: lock };
@@ -56,6 +61,8 @@ impl<M: RawStateMachine> Node<M> {
             leaders: Arc::default(),
             journal,
             replicas: RwLock::default(),
+            versions: Mutex::new(versions),
+            is_upgraded: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             admin_port: Mutex::default(),
             is_stopping: AtomicBool::new(false),
@@ -76,14 +83,16 @@ impl<M: RawStateMachine> Node<M> {
         self.get(group).ok().filter(|replica| replica.status().stopped.is_none())
     }
 
-    /// Returns the release that the existing groups require, which a new one must not exceed, so
-    /// that the host can still be rolled back. They are upgraded together, so one stands for all.
-    pub(crate) fn release(&self) -> Option<(u32, u32)> {
+    /// Returns each replica with its group.
+    pub(crate) fn all(&self) -> Vec<(u64, Replica<M>)> {
         let replicas = self.replicas.read();
-        let mut statuses = replicas.values().flatten().map(Replica::status);
-        let status = statuses
-            .find(|status| status.stopped.is_none() && status.stored_membership().cluster != 0)?;
-        Some(status.stored_membership().min_release.unwrap_or(VERSIONS_RELEASE))
+        replicas.iter().filter_map(|(group, own)| Some((*group, own.clone().ok()?))).collect()
+    }
+
+    /// Returns the newest binary that a new group may require, once that is known.
+    pub(crate) fn binary_limit(&self) -> Option<Binary> {
+        let statuses = || self.replicas.read().values().flatten().map(Replica::status).collect();
+        self.versions.lock().lowest(self.host.monotonic(), statuses)
     }
 
     /// Returns the groups that have no leader here, including the stopped ones, in ascending order.

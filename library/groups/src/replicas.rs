@@ -335,10 +335,11 @@ impl<M: RawStateMachine> Replicas<M> {
     }
 
     fn configure(&self, group: u64, builder: Builder<M>) -> Builder<M> {
+        let node = Arc::downgrade(&self.node);
         let settings = GroupSettings {
             host: self.node.host.clone(),
             tuning: Tuning {
-                initial_release: self.node.release(),
+                binary_limit: Arc::new(move || node.upgrade()?.binary_limit()),
                 log: self.node.journal.log_source(self.platform.request_blocking.clone()),
                 ..self.limits.tuning()
             },

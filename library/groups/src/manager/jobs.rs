@@ -113,11 +113,13 @@ async fn run<M: RawStateMachine>(
         close(&replica, &job).await;
     }
     let _permit = permits.acquire().await;
-    match job {
+    let outcome = match job {
         Job::Start(invitation) => replicas.resume(group, invitation.as_ref()),
         Job::Discard(departure) => replicas.discard(group, &departure),
         Job::Restore => replicas.open(group).map(drop),
-    }
+    };
+    replicas.node.versions.lock().record_attempt(group);
+    outcome
 }
 
 /// Waits until a replica has closed its files, unless it is running and should continue.

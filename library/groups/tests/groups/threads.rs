@@ -325,3 +325,38 @@ fn groups_follow_hosts_that_have_all_moved() {
         groups.stop().wait().unwrap();
     }
 }
+
+#[derive(Default, Serialize, Deserialize)]
+struct Next(Vec<String>);
+
+impl StateMachine for Next {
+    type Command = String;
+    type Response = ();
+
+    const VERSION: u32 = 1;
+
+    fn apply(&mut self, command: String, _: &Context) {
+        self.0.push(command);
+    }
+}
+
+#[test]
+fn new_group_waits_for_the_version_of_the_groups_on_the_disk() {
+    let hosts = Hosts::new(1);
+    let old = hosts.start::<Journal>(hosts.options(1), 1);
+    write(&old, 0, "old");
+    old.stop().wait().unwrap();
+
+    let gate = Arc::new(Mutex::new(()));
+    let (closed, shared) = (gate.lock(), gate.clone());
+    let groups = Groups::start(hosts.options(1), move |group, builder| {
+        drop((group == 0).then(|| shared.lock()));
+        builder.start(Next::default)
+    });
+    let groups = groups.unwrap();
+    let new = groups.create(1, hosts.members.clone()).unwrap();
+    drop(closed);
+    eventually(|| new.read(|_| ()).wait());
+    assert_eq!(new.status().membership.state_machine_version, 0);
+    groups.stop().wait().unwrap();
+}

@@ -1,12 +1,14 @@
 //! The upgrade of all groups at once.
 
+use futures_util::future::join_all;
 use littleraft::error::ProposeError;
 use littleraft::{Context, StateMachine};
 use littleraft_groups::{Error, Groups};
 use littleraft_testing::App;
 use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
 
-use crate::common::{Cluster, test, write_all};
+use crate::common::{Cluster, SECOND, app, members, test, write_all};
 
 const GROUPS: u64 = 3;
 
@@ -79,6 +81,55 @@ async fn stopped_group_is_named_and_does_not_block_the_others() {
             "{error}"
         );
         assert_eq!([propose(&first, 0).await, propose(&first, 2).await], [Ok(2), Ok(2)]);
+    })
+    .await;
+}
+
+async fn upgrade_all(cluster: &Cluster) -> [Groups<Next>; 3] {
+    [upgrade(cluster, 1).await, upgrade(cluster, 2).await, upgrade(cluster, 3).await]
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_that_is_created_before_the_upgrade_is_finished_rolls_back() {
+    let test = test(GROUPS);
+    test.run(async |cluster| {
+        let [first, ..] = upgrade_all(&cluster).await;
+        // The lowest version counts.
+        first.get(0).unwrap().finish_upgrade().await.unwrap();
+        first.create(7, members(&cluster)).unwrap().read(|_| ()).await.unwrap();
+        for id in 1..=3 {
+            let groups = cluster.view::<Next>().groups(id);
+            groups.get(0).unwrap().stop().await.unwrap();
+            groups.remove(0).unwrap();
+            cluster.start_groups(id, &app(GROUPS)).unwrap();
+        }
+        assert_eq!(cluster.group(7).replica(1).propose("old".into()).await, Ok(1));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn finished_upgrade_covers_the_groups_that_are_created_meanwhile_or_later() {
+    let test = test(GROUPS);
+    test.run(async |cluster| {
+        let hosts = upgrade_all(&cluster).await;
+        // With this delay, a host still has the old version after the call has returned.
+        cluster.delay_link(2, 3, SECOND / 2);
+        let create = async |group: u64| {
+            sleep((group - 10) as u32 * SECOND / 5).await;
+            let replica = hosts[group as usize % 3].create(group, members(&cluster)).unwrap();
+            replica.read(|_| ()).await.unwrap();
+        };
+        let finish = async {
+            sleep(SECOND).await;
+            hosts[0].finish_upgrade().await.unwrap();
+        };
+        tokio::join!(join_all((10..20).map(create)), finish);
+        sleep(10 * SECOND).await;
+        hosts[1].create(20, members(&cluster)).unwrap();
+        for group in 10..=20 {
+            assert_eq!(propose(&hosts[1], group).await, Ok(1), "group {group}");
+        }
     })
     .await;
 }

@@ -9,6 +9,7 @@ use littleraft_wal::Options;
 use crate::runtime::limit::Budget;
 use crate::runtime::turns::{Alone, Turns};
 use crate::storage::log_store::{LogSource, OwnFiles};
+use crate::storage::release::{Binary, BinaryLimit};
 
 /// Limits that a simulator lowers so that short runs reach them, and everything that
 /// `littleraft-groups` replaces so that many replicas fit into one process.
@@ -39,8 +40,8 @@ pub struct Tuning {
     pub interval_factor: u32,
     /// Whether a slow leader transfers leadership, which needs about one ping per second.
     pub detects_slow_leader: bool,
-    /// The highest release that a new cluster may require, if that is not this one.
-    pub initial_release: Option<(u32, u32)>,
+    /// Lowers the version and the release of a new cluster.
+    pub binary_limit: BinaryLimit,
 }
 littleraft_core::impl_debug!(Tuning);
 
@@ -60,7 +61,7 @@ impl Default for Tuning {
             max_sessions: 4_096,
             interval_factor: 1,
             detects_slow_leader: true,
-            initial_release: None,
+            binary_limit: Arc::new(|| Some(Binary::NEWEST)),
         }
     }
 }

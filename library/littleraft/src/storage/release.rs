@@ -1,6 +1,8 @@
 //! Keeps a replica out of a cluster that needs a newer release of this library, or of the
 //! application.
 
+use std::sync::Arc;
+
 use littleraft_core::{Membership, Restored, SnapshotMeta};
 
 use crate::error::{FatalCause, StorageError};
@@ -10,9 +12,37 @@ use crate::state_machine::raw::RawStateMachine;
 pub const RELEASE: (u32, u32) = (0, 5);
 /// The first release that keeps the state machine version of a cluster. It is the last one that
 /// does not announce itself.
-pub const VERSIONS_RELEASE: (u32, u32) = (0, 4);
+pub(crate) const VERSIONS_RELEASE: (u32, u32) = (0, 4);
 /// The first release that can delete a group.
 pub(crate) const DELETION_RELEASE: (u32, u32) = (0, 4);
+
+/// The versions of a binary's state machine and of its library.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Binary {
+    /// The version of the state machine.
+    pub version: u32,
+    /// The major and minor version of the library.
+    pub release: (u32, u32),
+}
+
+impl Binary {
+    /// This release, with any state machine.
+    pub const NEWEST: Self = Self { version: u32::MAX, release: RELEASE };
+
+    /// Returns the oldest binary that can be a member.
+    pub fn required_by(membership: &Membership) -> Self {
+        let release = membership.min_release.unwrap_or(VERSIONS_RELEASE);
+        Self { version: membership.version_of_state_machine(), release }
+    }
+
+    /// Returns the lower version and the lower release.
+    pub fn min(self, other: Self) -> Self {
+        Self { version: self.version.min(other.version), release: self.release.min(other.release) }
+    }
+}
+
+/// Returns the newest binary that a new cluster may require, or `None` while that is not known.
+pub type BinaryLimit = Arc<dyn Fn() -> Option<Binary> + Send + Sync>;
 
 /// Sets the state machine version in the first membership of a cluster.
 pub fn set_initial_version(first: &mut Membership, version: u32) {

@@ -3,8 +3,9 @@
 use littleraft_core::{MemberId, Membership};
 
 use crate::config::join::{JoinMode, JoinSettings};
+use crate::storage::release::{Binary, BinaryLimit};
 
-/// A replica that requests to join. None of this changes while it waits.
+/// A replica that requests to join.
 pub(crate) struct Applicant {
     pub settings: JoinSettings,
     /// The replica and its new data directory.
@@ -12,8 +13,7 @@ pub(crate) struct Applicant {
     pub is_witness: bool,
     /// The version of its state machine.
     pub version: u32,
-    /// The highest release that a cluster may require if this replica is an initial member.
-    pub release: (u32, u32),
+    pub binary_limit: BinaryLimit,
     pub data: DiskContents,
 }
 
@@ -34,6 +34,12 @@ pub(crate) enum DiskContents {
 }
 
 impl Applicant {
+    /// Returns the newest binary that a cluster may require if this replica is an initial member.
+    /// Until that is known, the replica is not ready for a bootstrap.
+    pub(super) fn binary(&self) -> Option<Binary> {
+        Some((self.binary_limit)()?.min(Binary { version: self.version, ..Binary::NEWEST }))
+    }
+
     /// Returns the id of the only cluster that this replica may enter, or `None` if it may enter
     /// any. Data of a cluster binds a replica to that one, because joining replaces the data.
     pub(super) fn cluster(&self) -> Option<u64> {

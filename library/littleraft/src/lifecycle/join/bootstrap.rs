@@ -22,7 +22,7 @@ use crate::config::addresses::{is_local, is_same_address, is_valid_address, sett
 use crate::config::join::JoinMode;
 use crate::error::JoinCause;
 use crate::runtime::time::{PING_DELAY, PING_INTERVAL};
-use crate::storage::release::set_initial_version;
+use crate::storage::release::{Binary, set_initial_version};
 
 /// How long a ping blocks a bootstrap.
 const PING_LIFETIME: Duration = PING_INTERVAL.saturating_mul(5);
@@ -116,12 +116,15 @@ impl Bootstrap {
         if has_state && !(own.settings.imports && self.is_founder(own)) {
             return JoinOutcome::Rejected(JoinRejection::NotReady);
         }
-        let is_ready = !self.members.is_empty() && self.check_ready(now, own, peers).is_ok();
+        let binary = own.binary();
+        let is_ready = !self.members.is_empty()
+            && self.check_ready(now, own, peers).is_ok()
+            && binary.is_some();
         JoinOutcome::NoCluster {
             settings_hash: is_ready.then(|| self.settings_hash()),
             initial_state: self.initial_state(own),
-            state_machine_version: Some(own.version),
-            release: Some(own.release),
+            state_machine_version: binary.map(|binary| binary.version),
+            release: binary.map(|binary| binary.release),
         }
     }
 
@@ -207,15 +210,22 @@ impl Bootstrap {
             settings_hash: self.initial_state(own).unwrap_or(self.settings_hash()),
             ..Membership::initial(members)
         };
-        set_initial_version(&mut first, self.initial_version(own, peers));
-        first.min_release = first.min_release.max(self.initial_release(own, peers));
+        let not_ready = JoinCause::Rejected { by: own.id.replica, reason: JoinRejection::NotReady };
+        let binary = own.binary().ok_or(not_ready)?;
+        set_initial_version(&mut first, self.initial_version(own, binary, peers));
+        first.min_release = first.min_release.max(self.initial_release(own, binary, peers));
         Ok(first)
     }
 
     /// Returns the lowest release of the initial members, unless one of them announces none.
-    fn initial_release(&self, own: &Applicant, peers: &Discovery) -> Option<(u32, u32)> {
+    fn initial_release(
+        &self,
+        own: &Applicant,
+        binary: Binary,
+        peers: &Discovery,
+    ) -> Option<(u32, u32)> {
         let release_of = |id| match peers.replies.get(&id).map(|reply| &reply.outcome) {
-            _ if id == own.id.replica => Some(own.release),
+            _ if id == own.id.replica => Some(binary.release),
             Some(JoinOutcome::NoCluster { release, .. }) => *release,
             _ => None,
         };
@@ -224,7 +234,7 @@ impl Bootstrap {
 
     /// Returns the state machine version of the backup if it has one, and otherwise the lowest
     /// version of the initial members.
-    fn initial_version(&self, own: &Applicant, peers: &Discovery) -> u32 {
+    fn initial_version(&self, own: &Applicant, binary: Binary, peers: &Discovery) -> u32 {
         if let DiskContents::Restored(first) = &own.data
             && let Some(version) = first.state_machine_version
         {
@@ -238,7 +248,7 @@ impl Bootstrap {
                 }
                 _ => 0,
             });
-        versions.fold(own.version, u32::min)
+        versions.fold(binary.version, u32::min)
     }
 
     /// Returns the directory id of an initial member, or `None` if it has not replied.

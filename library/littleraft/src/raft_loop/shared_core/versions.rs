@@ -5,14 +5,7 @@ use std::collections::BTreeMap;
 use littleraft_core::message::Ping;
 use littleraft_core::{Instant, MemberId, Membership, ReplicaId};
 
-use crate::storage::release::{RELEASE, VERSIONS_RELEASE};
-
-/// The versions of a binary's state machine and of its library.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Binary {
-    pub(crate) version: u32,
-    pub(crate) release: (u32, u32),
-}
+use crate::storage::release::{Binary, RELEASE, VERSIONS_RELEASE};
 
 pub(crate) struct Versions {
     id: ReplicaId,

@@ -5,10 +5,9 @@ use littleraft_core::{Change, Instant, Membership, ReplicaId};
 use super::change::MemberChange;
 use super::commit::change_members;
 use crate::error::MembersError;
-use crate::raft_loop::shared_core::versions::Binary;
 use crate::raft_loop::shared_core::{Core, SharedCore};
 use crate::runtime::pending::Ticket;
-use crate::storage::release::VERSIONS_RELEASE;
+use crate::storage::release::Binary;
 
 /// The rounds of pings, each of half an election timeout, after which a member counts as silent.
 const PING_ROUNDS: u32 = 4;
@@ -22,10 +21,7 @@ pub(crate) async fn finish_upgrade(
     loop {
         let membership = core.until(current_membership).await;
         let binaries = collect_binaries(core, &membership).await;
-        let current = Binary {
-            version: membership.version_of_state_machine(),
-            release: membership.min_release.unwrap_or(VERSIONS_RELEASE),
-        };
+        let current = Binary::required_by(&membership);
         let mut newest = current;
         for (id, binary) in binaries.iter().filter_map(|(id, binary)| Some((*id, (*binary)?))) {
             newest.release = newest.release.max(binary.release);

@@ -62,7 +62,7 @@ fn joiner(id: u64, data: DiskContents, adjust: impl FnOnce(&mut JoinSettings)) -
             id: member_id(id),
             is_witness: false,
             version: 0,
-            release: (0, 5),
+            binary_limit: crate::internal::Tuning::default().binary_limit,
             data,
         },
         1,
