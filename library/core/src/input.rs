@@ -140,6 +140,11 @@ impl Proposal {
     pub fn changes(changes: &Vec<Change>) -> Self {
         Self::new(EntryKind::Membership, 0, changes.to_bytes())
     }
+
+    pub(crate) fn is_deletion(&self) -> bool {
+        let changes = || Vec::<Change>::from_bytes(self.payload.clone()).unwrap_or_default();
+        self.kind == EntryKind::Membership && changes().contains(&Change::Delete)
+    }
 }
 
 /// Computes a CRC-32C bit by bit, because the crate `crc32c` needs `std`.

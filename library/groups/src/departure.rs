@@ -47,6 +47,9 @@ pub(crate) enum Notice {
     Inquiry(#[n(0)] Identity, #[n(1)] String),
     #[n(1)]
     Departure(#[n(0)] Departure),
+    /// The application is deleting the group, whose log may therefore use the reserved space.
+    #[n(2)]
+    Deletion,
 }
 
 impl Departure {

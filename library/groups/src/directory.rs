@@ -8,6 +8,7 @@
 //! groups/7/data.member  its member file
 //! creating/7            its initial members in CBOR, from `create` until it has a leader
 //! removed/3             the last `Departure` of group 3 from this host, in CBOR; empty in 0.3.0
+//! reserve/0             one of the files that occupy the reserved space
 //! trash/3               the files of group 3, while they are being deleted
 //! restored/7            what the `restore` command has written, until it replaces `groups/7`
 //! restored/7/replaces   the cluster of its backup, little-endian, if only this group was restored
@@ -49,8 +50,8 @@ impl Directory {
     pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<(Self, Box<dyn DiskLock>), Error> {
         check_volume(&*disk, root)?;
         check_no_restore_nearby(&*disk, root)?;
-        for dir in
-            ["groups", "creating", "removed", "trash", "restored"].map(|name| root.join(name))
+        for dir in ["groups", "creating", "removed", "reserve", "trash", "restored"]
+            .map(|name| root.join(name))
         {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
         }
@@ -73,6 +74,10 @@ impl Directory {
 
     pub(crate) fn journal_dir(&self) -> PathBuf {
         self.root.join("journal")
+    }
+
+    pub(crate) fn reserve_dir(&self) -> PathBuf {
+        self.root.join("reserve")
     }
 
     pub(crate) fn has_journal(&self) -> Result<bool, Error> {

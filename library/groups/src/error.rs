@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use littleraft::error::{MembersError, StartError};
-use littleraft::internal::{Failure, RequestError};
+use littleraft::internal::{Failure, RequestError, is_disk_full};
 
 /// The reason why an operation of [`Groups`](crate::Groups) has failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -40,6 +40,18 @@ pub enum Error {
         group: u64,
         /// The reason.
         source: MembersError,
+    },
+    /// A deletion needs more space than some hosts have set aside. It is safe to retry.
+    #[error(
+        "cannot delete group {group}, because the disks of these hosts are full: {hosts:?}; free \
+         some space there, and retry"
+    )]
+    #[non_exhaustive]
+    DiskFull {
+        /// The group.
+        group: u64,
+        /// The ids of those hosts.
+        hosts: Vec<u64>,
     },
     /// The process may not open enough files for another group.
     #[error("the process may open {limit} files, but its groups need {needed}; raise `ulimit -Hn`")]
@@ -103,6 +115,10 @@ impl RequestError for Error {
 }
 
 impl Error {
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_disk_full(source.kind()))
+    }
+
     pub(crate) fn io(context: impl Into<String>, source: io::Error) -> Self {
         Self::Io { context: context.into(), source: source.into() }
     }

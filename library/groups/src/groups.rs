@@ -23,6 +23,7 @@ use crate::node::Node;
 use crate::options::Options;
 use crate::platform::Platform;
 use crate::replicas::Replicas;
+use crate::reserve::{RESERVE_BYTES, Reserve};
 use crate::runtime::{Runtime, request_blocking};
 use crate::transport::{Endpoint, Network, Report, tcp};
 use crate::upgrade::finish_upgrade;
@@ -120,6 +121,7 @@ impl<M: RawStateMachine> Groups<M> {
             disk,
             max_descriptors,
             trim_bytes: TRIM_BYTES,
+            reserve_bytes: RESERVE_BYTES,
         };
         Self::start_on(&options, platform, listen, start)
     }
@@ -137,7 +139,7 @@ impl<M: RawStateMachine> Groups<M> {
     ) -> Result<Self, Error> {
         let host = platform.host.clone();
         let disk = platform.disk.clone().unwrap_or_else(|| Arc::new(RealDisk));
-        let (directory, lock) = Directory::open(disk, &options.dir)?;
+        let (directory, lock) = Directory::open(disk.clone(), &options.dir)?;
         directory.check_owner(options.id)?;
         let endpoint = Endpoint::new(options.id, host.clone());
         let network = listen(endpoint.clone());
@@ -149,7 +151,10 @@ impl<M: RawStateMachine> Groups<M> {
             Directory::data_dirs,
             platform.trim_bytes,
         );
-        let node = Node::start(host.clone(), endpoint, journal, Versions::new(&present), lock)?;
+        let reserve =
+            Reserve::new(host.clone(), disk, directory.reserve_dir(), platform.reserve_bytes);
+        let node =
+            Node::start(host.clone(), endpoint, journal, reserve, Versions::new(&present), lock)?;
         let replicas = Replicas::new(options, node, directory, platform, Box::new(start));
         let handle = Handle(Arc::new(replicas));
         host.spawn_worker(TaskKind::Lifecycle, Box::pin(manage(handle.0.clone(), present)))
@@ -194,8 +199,9 @@ impl<M: RawStateMachine> Groups<M> {
     /// `state_dir` that you have chosen is not deleted.
     ///
     /// # Errors
-    /// Returns [`Error::Delete`] if the group has no quorum, and the errors of [`get`](Self::get).
-    /// It is safe to retry.
+    /// Returns [`Error::Delete`] if the group has no quorum or has not started, [`Error::DiskFull`] if
+    /// the reserves of full disks are not enough, and the errors of [`get`](Self::get). It is safe to
+    /// retry.
     pub fn delete(&self, group: u64) -> Pending<(), Error> {
         self.node().spawn_request(delete(self.replicas().clone(), group))
     }
@@ -402,6 +408,7 @@ mod tests {
             disk: None,
             max_descriptors: 280,
             trim_bytes: TRIM_BYTES,
+            reserve_bytes: RESERVE_BYTES,
         };
         let groups = Groups::start_on(&options, platform, listen, start).unwrap();
         groups.open(1).unwrap();

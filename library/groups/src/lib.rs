@@ -47,6 +47,7 @@
 //! - Busy groups with at least three voters share their fsyncs through a journal, unless they set
 //!   their own `disk` or turn off self-healing. It takes about 200 MiB of disk space under load, and
 //!   up to 256 MiB of memory.
+//! - A host sets 4 MiB of disk space aside, so that a group can leave a full disk.
 //! - Without their states, 1,000 groups take about 110 MiB of memory when idle, and twice that
 //!   under load.
 //! - A host needs 256 file descriptors, 16 per group, and one more for each 4 MiB of a log beyond
@@ -78,6 +79,7 @@
 //! | `transport` | The shared connections, and the detection of failed hosts. |
 //! | `runtime` | The shared threads and timers. |
 //! | `journal` | The journal, with which the busy groups share each fsync. |
+//! | `reserve` | The space with which a group leaves a full disk. |
 //! | `directory` | The files of a host. |
 //! | `misplaced` | Rejects a directory that is not the intended one. |
 //! | `departure` | The record of a group that has left a host. |
@@ -107,6 +109,7 @@ mod node;
 mod options;
 mod platform;
 mod replicas;
+mod reserve;
 mod runtime;
 mod transport;
 mod turns;

@@ -18,6 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::error::Error;
 use crate::journal::HostJournal;
 use crate::leaders::{Balancer, Leaders};
+use crate::reserve::Reserve;
 use crate::transport::{Endpoint, Report, TICK};
 use crate::versions::Versions;
 
@@ -33,6 +34,7 @@ pub(crate) struct Node<M: RawStateMachine> {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) leaders: Arc<Leaders>,
     pub(crate) journal: HostJournal,
+    pub(crate) reserve: Arc<Reserve>,
     /// The outcome of the last start of each group.
     replicas: RwLock<BTreeMap<u64, Result<Replica<M>, Error>>>,
     pub(crate) versions: Mutex<Versions>,
@@ -51,6 +53,7 @@ impl<M: RawStateMachine> Node<M> {
         host: Arc<dyn Host>,
         endpoint: Arc<Endpoint>,
         journal: HostJournal,
+        reserve: Reserve,
         versions: Versions,
         lock: Box<dyn DiskLock>,
     ) -> Result<Arc<Self>, Error> {
@@ -60,6 +63,7 @@ impl<M: RawStateMachine> Node<M> {
             endpoint: endpoint.clone(),
             leaders: Arc::default(),
             journal,
+            reserve: reserve.into(),
             replicas: RwLock::default(),
             versions: Mutex::new(versions),
             is_upgraded: AtomicBool::new(false),
@@ -132,6 +136,7 @@ impl<M: RawStateMachine> Node<M> {
             admin_port: *self.admin_port.lock(),
             version: M::VERSION,
             release: Some(RELEASE),
+            is_disk_full: self.reserve.is_exhausted().then_some(true),
             unreachable: self.endpoint.unreachable(),
             ..self.leaders.report()
         }

@@ -21,6 +21,8 @@ pub struct Platform {
     pub max_descriptors: u64,
     /// The growth of the journal after which it is trimmed, in bytes.
     pub trim_bytes: usize,
+    /// The disk space that is set aside for deletions, in bytes.
+    pub reserve_bytes: usize,
 }
 
 littleraft_core::impl_debug!(Platform { max_descriptors, trim_bytes });

@@ -25,6 +25,7 @@ use crate::locks::Locks;
 use crate::node::Node;
 use crate::options::Options;
 use crate::platform::Platform;
+use crate::reserve::Purpose;
 use crate::transport::{Contact, Link};
 
 pub(crate) type Start<M> =
@@ -262,8 +263,10 @@ impl<M: RawStateMachine> Replicas<M> {
         if departure.end == Some(End::Restored) {
             self.complete_log(group);
         }
-        self.directory.remove(group, &departure)?;
+        let remove = || self.directory.remove(group, &departure);
+        self.node.reserve.spend(Purpose::Departure, remove, Error::is_disk_full)?;
         self.node.journal.discard(&self.directory.data_dir(group));
+        self.node.reserve.reclaim(group);
         self.node.forget(group);
         self.awaited.lock().remove(&group);
         if departure.end.is_some() {
@@ -336,11 +339,13 @@ impl<M: RawStateMachine> Replicas<M> {
 
     fn configure(&self, group: u64, builder: Builder<M>) -> Builder<M> {
         let node = Arc::downgrade(&self.node);
+        let request_blocking = self.platform.request_blocking.clone();
+        let reserve = (self.node.reserve.clone(), group);
         let settings = GroupSettings {
             host: self.node.host.clone(),
             tuning: Tuning {
                 binary_limit: Arc::new(move || node.upgrade()?.binary_limit()),
-                log: self.node.journal.log_source(self.platform.request_blocking.clone()),
+                log: self.node.journal.group_source(request_blocking, Some(reserve)),
                 ..self.limits.tuning()
             },
             data_dir: self.directory.data_dir(group),

@@ -14,6 +14,16 @@ const NAME: &str = "wal.ballast";
 /// Multiples of this odd number have no pattern that a compressor finds.
 const NOISE: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// Returns the contents of a file that only occupies space. Zeros would take none on a file system
+/// with compression.
+pub fn noise(bytes: usize) -> Vec<u8> {
+    let mut noise = vec![0; bytes];
+    for (word, number) in noise.as_chunks_mut().0.iter_mut().zip(1u64..) {
+        *word = number.wrapping_mul(NOISE).to_le_bytes();
+    }
+    noise
+}
+
 pub(crate) fn delete_ballast(dir: Dir<'_>) -> Result<(), IoError> {
     if_exists(dir.remove_file(NAME))?;
     dir.sync()
@@ -44,13 +54,8 @@ impl Shared {
         if self.disk.free_bytes(&self.dir).is_some_and(|free| free < 2 * bytes) {
             return Ok(false);
         }
-        // Zeros would take no space on a file system with compression.
-        let mut noise = vec![0; bytes as usize];
-        for (word, number) in noise.as_chunks_mut().0.iter_mut().zip(1u64..) {
-            *word = number.wrapping_mul(NOISE).to_le_bytes();
-        }
         let file = self.dir().create_file(NAME)?;
-        file.write_at(&noise, 0)?;
+        file.write_at(&noise(bytes as usize), 0)?;
         file.sync_data()?;
         Ok(true)
     }

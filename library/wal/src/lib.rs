@@ -54,6 +54,7 @@ mod wal;
 #[cfg(test)]
 mod tests;
 
+pub use ballast::noise;
 pub use corrupt_dir::CorruptDirectory;
 pub use corrupt_prefix::drop_corrupt_prefix;
 pub use crash_recovery::Torn;

@@ -14,14 +14,19 @@ use littleraft_core::{Identity, Write};
 use littleraft_wal::{Appended, Disk, Error as WalError, Journal, Options, RecoveredLog, Wal};
 
 use crate::platform::RequestBlocking;
+use crate::reserve::{Purpose, Reserve};
 
 /// The number of appends after which a log joins, unless it is idle for a checkpoint interval. An
 /// election and the creation of a group take fewer.
 const JOIN_APPENDS: u32 = 8;
 
+/// The reserve of the host, and the id of the group.
+pub(crate) type GroupReserve = (Arc<Reserve>, u64);
+
 pub(super) struct GroupSource {
     pub(super) journal: Option<Arc<Journal>>,
     pub(super) request_blocking: RequestBlocking,
+    pub(super) reserve: Option<GroupReserve>,
 }
 
 impl LogSource for GroupSource {
@@ -50,6 +55,7 @@ impl LogSource for GroupSource {
             journal: self.journal.clone(),
             host,
             request_blocking: self.request_blocking.clone(),
+            reserve: self.reserve.clone(),
         })
     }
 }
@@ -60,6 +66,7 @@ struct GroupLog {
     journal: Option<Arc<Journal>>,
     host: Arc<dyn Host>,
     request_blocking: RequestBlocking,
+    reserve: Option<GroupReserve>,
     /// The number of appends since the log was last idle, or could not share.
     appends: u32,
     has_appended_since_checkpoint: bool,
@@ -89,7 +96,16 @@ impl LogStore for GroupLog {
                 self.host.take_time_for(Work::Sync).await;
                 leave_raft_thread(&self.request_blocking).await;
             };
-            self.wal.append_shared(writes, before_blocking).await
+            let is_full = |error: &WalError| matches!(error, WalError::NoSpace { .. });
+            match (self.wal.append_shared(writes, before_blocking).await, &self.reserve) {
+                // The log has left its Raft thread for that attempt.
+                (Err(error), Some((reserve, group)))
+                    if is_full(&error) && reserve.expects_deletion(*group) =>
+                {
+                    reserve.spend(Purpose::Commit, || self.wal.append_urgently(writes), is_full)
+                }
+                (appended, _) => appended,
+            }
         })
     }
 

@@ -17,7 +17,7 @@ use littleraft::internal::{Host, LogSource, TaskKind, Work, yield_now};
 use littleraft_wal::{Error as WalError, Journal, MarkedLog};
 use parking_lot::Mutex;
 
-use self::log::GroupSource;
+use self::log::{GroupReserve, GroupSource};
 use self::replay::replay;
 use crate::directory::Directory;
 use crate::error::Error;
@@ -67,9 +67,18 @@ impl HostJournal {
         Self { host, directory, logs, running: running.ok(), replaying: Mutex::new(()) }
     }
 
-    /// Returns the source of a group's log.
+    /// Returns the source of a log that is never deleted.
     pub fn log_source(&self, request_blocking: RequestBlocking) -> Box<dyn LogSource> {
-        Box::new(GroupSource { journal: self.running.clone(), request_blocking })
+        self.group_source(request_blocking, None)
+    }
+
+    /// Returns the source of a group's log.
+    pub(crate) fn group_source(
+        &self,
+        request_blocking: RequestBlocking,
+        reserve: Option<GroupReserve>,
+    ) -> Box<dyn LogSource> {
+        Box::new(GroupSource { journal: self.running.clone(), request_blocking, reserve })
     }
 
     /// Lets the log of a stopped group open although no journal is running, or makes it corrupt if

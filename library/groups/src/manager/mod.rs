@@ -29,7 +29,7 @@ use crate::error::Error;
 use crate::replicas::{Replicas, accepts_invitation};
 use crate::transport::{Contact, Signal, TICK};
 
-/// The interval at which the host looks for restored and new groups.
+/// The interval at which the host refills its reserve, and looks for restored and new groups.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Manager<M: RawStateMachine> {
@@ -84,6 +84,7 @@ impl<M: RawStateMachine> Manager<M> {
         }
         self.list_at = self.now + LIST_INTERVAL;
         let Replicas { node, directory, .. } = &*self.replicas;
+        node.reserve.refill();
         for group in directory.restored()? {
             self.jobs.add(group, Job::Restore);
         }
@@ -116,6 +117,7 @@ impl<M: RawStateMachine> Manager<M> {
                 answer(&self.replicas, group, asker, address)?;
             }
             Signal::Notice(Notice::Departure(departure)) => self.handle_departure(group, departure),
+            Signal::Notice(Notice::Deletion) => self.replicas.node.reserve.expect_deletion(group),
         }
         Ok(())
     }

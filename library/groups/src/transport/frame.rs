@@ -65,6 +65,9 @@ pub(crate) struct Report {
     /// The major and minor version of its library.
     #[n(8)]
     pub(crate) release: Option<(u32, u32)>,
+    /// Whether its reserve has not been enough for a deletion.
+    #[n(9)]
+    pub(crate) is_disk_full: Option<bool>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -176,6 +179,7 @@ mod tests {
             unreachable: vec![10, 11],
             sustained_latency: Duration::from_millis(12),
             release: None,
+            is_disk_full: None,
         };
         let [sent, echo] = [3, 4].map(Instant::from_nanos);
         let heartbeat = HostHeartbeat { host: 1, process: 2, sent, echo: Some(echo), report };

@@ -231,6 +231,7 @@ mod tests {
             unreachable: Vec::new(),
             sustained_latency: Duration::ZERO,
             release: None,
+            is_disk_full: None,
         },
     };
 

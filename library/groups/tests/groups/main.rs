@@ -5,6 +5,7 @@ mod churn;
 mod common;
 mod failover;
 mod faults;
+mod full_disk;
 mod isolation;
 mod journal;
 mod leaders;

@@ -27,6 +27,8 @@ use crate::internal::disk::{LOG_DIR, SimDisk};
 
 /// The journal is trimmed early, so that short tests cover that.
 const TRIM_BYTES: usize = 16 << 10;
+/// The simulated disks are in memory.
+const RESERVE_BYTES: usize = 512 << 10;
 
 /// Groups. These methods require the feature `groups`, and an [`App::groups`].
 impl<M: RawStateMachine> TestCluster<M> {
@@ -144,6 +146,7 @@ fn start_empty<M: RawStateMachine>(
         disk: Some(disk),
         max_descriptors: u64::MAX,
         trim_bytes: TRIM_BYTES,
+        reserve_bytes: RESERVE_BYTES,
     };
     Groups::start_on(&Options::new(id, address(id), LOG_DIR), platform, listen, start_group)
 }
