@@ -60,3 +60,10 @@ pub use self::shutdown::groups_shutdown_signal;
 pub use self::shutdown::{shutdown_signal, step_down};
 pub use self::timing::check_cluster_timing;
 pub use self::tokens::read_tokens;
+
+/// Items for the tests of `littleraft-groups`, which may change in any release.
+#[cfg(feature = "groups")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::endpoint::groups::until_ready;
+}

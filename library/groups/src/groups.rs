@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use std::{io, path};
 
 use littleraft::disk::{Disk, RealDisk};
@@ -263,6 +264,13 @@ impl<M: RawStateMachine> Groups<M> {
     #[doc(hidden)]
     pub fn has_leader(&self, group: u64) -> bool {
         self.node().leaders.has_leader(group) || self.node().endpoint.is_absent(group)
+    }
+
+    /// Returns the time since the start or the last failed attempt to reach this host, unless a group
+    /// that does not run here has reached it.
+    #[doc(hidden)]
+    pub fn silence(&self) -> Option<Duration> {
+        self.node().endpoint.silence()
     }
 
     /// Returns this host, followed by the others with which it shares a group.

@@ -70,7 +70,7 @@ pub(super) async fn print_status(probed: Probed, output: Output) -> Result<(), E
     if !problems.is_empty() {
         return Err(Error::UnhealthyHosts(problems));
     }
-    // A wiped host is healthy and lists no other host, until one of them reaches it.
+    // A wiped host lists no other host, until one of them reaches it.
     if errors.is_empty() { Ok(()) } else { Err(Error::SilentEndpoints(errors)) }
 }
 

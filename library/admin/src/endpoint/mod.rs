@@ -5,7 +5,7 @@ mod auth;
 mod backup;
 mod dashboard;
 #[cfg(feature = "groups")]
-mod groups;
+pub(crate) mod groups;
 mod probes;
 mod server;
 mod target;

@@ -14,6 +14,7 @@ pub(crate) mod tcp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft::Cluster;
@@ -95,6 +96,10 @@ impl Endpoint {
         self.report(failure);
     }
 
+    fn handshake_failed(&self) {
+        self.signals.lock().missed_at = self.host.monotonic();
+    }
+
     fn connection_failed(&self, address: &str, reason: Reason) {
         self.peers.lock().handle_error(address, reason);
     }
@@ -105,12 +110,12 @@ impl Endpoint {
         Arc::new(Self {
             id,
             process: host.random(),
+            signals: Mutex::new(Signals::new(host.monotonic())),
             host,
             network: RwLock::default(),
             inboxes: RwLock::default(),
             outbox: Outbox::default(),
             peers: Mutex::default(),
-            signals: Mutex::default(),
         })
     }
 
@@ -147,6 +152,10 @@ impl Endpoint {
 
     pub(crate) fn is_absent(&self, group: u64) -> bool {
         self.signals.lock().is_absent(group)
+    }
+
+    pub(crate) fn silence(&self) -> Option<Duration> {
+        self.signals.lock().silence(self.host.monotonic())
     }
 
     pub(crate) fn take_signals(&self) -> Vec<(u64, Signal)> {
@@ -233,11 +242,10 @@ impl Endpoint {
                     inbox.deliver(without_creation(message));
                 }
             }
-            _ if message.contents().to.replica.0 == self.id => {
+            _ => {
                 let now = self.host.monotonic();
-                self.signals.lock().record_absence(now, group, message.contents());
+                self.signals.lock().record_absence(now, self.id, group, message.contents());
             }
-            _ => {}
         }
     }
 

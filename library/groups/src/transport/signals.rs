@@ -38,9 +38,17 @@ pub(super) struct Signals {
     /// The working groups that list this host but do not run here, each with the time of its last
     /// message.
     absent: BTreeMap<u64, Instant>,
+    /// Whether any such group has sent a message, even without a leader.
+    is_listed: bool,
+    /// The start, or the last time that a peer has failed to reach the host that it expects here.
+    pub(super) missed_at: Instant,
 }
 
 impl Signals {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { missed_at: now, ..Self::default() }
+    }
+
     pub(super) fn push(&mut self, group: u64, signal: Signal) {
         if self.queue.len() < ITEMS_MAX {
             self.queue.push((group, signal));
@@ -51,8 +59,24 @@ impl Signals {
         mem::take(&mut self.queue)
     }
 
-    /// Records a message to this host for a group that does not run here.
-    pub(super) fn record_absence(&mut self, now: Instant, group: u64, message: &Message) {
+    /// Returns the time without any sign of a peer, unless one has reached this host.
+    pub(super) fn silence(&self, now: Instant) -> Option<Duration> {
+        (!self.is_listed).then(|| now - self.missed_at)
+    }
+
+    /// Records a message for a group that does not run on this `host`.
+    pub(super) fn record_absence(
+        &mut self,
+        now: Instant,
+        host: u64,
+        group: u64,
+        message: &Message,
+    ) {
+        match message.to.replica.0 {
+            0 => return,
+            id if id != host => return self.missed_at = now,
+            _ => self.is_listed = true,
+        }
         let is_working = match &message.body {
             Body::Ping(ping) => ping.is_caught_up,
             body => matches!(body, Body::Heartbeat(_) | Body::AppendEntries(_)),

@@ -56,7 +56,9 @@ impl Handler for Incoming {
     fn rejected(&self, rejection: Rejection) {
         tracing::warn!(%rejection, "connection or message rejected");
         let Rejection { side, address, reason, .. } = rejection;
-        if side == Side::Dialing && reason.needs_operator() {
+        if side == Side::Accepting {
+            self.0.handshake_failed();
+        } else if reason.needs_operator() {
             self.0.connection_failed(&address, peers::Reason::Rejected(reason.to_string()));
         }
     }

@@ -12,6 +12,7 @@ mod leaders;
 mod lifecycle;
 mod placement;
 mod progress;
+mod readiness;
 mod restore;
 mod threads;
 mod upgrade;

@@ -1,10 +1,11 @@
 //! Hosts with real threads, sockets and files.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use std::{fs, mem};
 
 use littleraft::config::Tls;
 use littleraft::membership::MemberChange;
@@ -389,4 +390,25 @@ fn new_group_waits_for_the_version_of_the_groups_on_the_disk() {
     eventually(|| new.read(|_| ()).wait());
     assert_eq!(new.status().membership.state_machine_version, 0);
     groups.stop().wait().unwrap();
+}
+
+#[test]
+fn peers_that_expect_another_id_or_secret_end_the_silence_of_an_empty_host() {
+    let hosts = Hosts::new(2);
+    let first = hosts.start::<Journal>(hosts.options(1), 1);
+    let mut second = hosts.start::<Journal>(hosts.options(2), 1);
+    write(&first, 0, "before");
+    let (mut mistyped, mut protected) = (hosts.options(2), hosts.options(2));
+    mistyped.id = 22;
+    protected.tls = Some(Tls::from_secrets(["4f1c09d2a6b87e35f0c1d94b7a2e6c58"]));
+    for options in [mistyped, protected] {
+        second.stop().wait().unwrap();
+        fs::remove_dir_all(&options.dir).unwrap();
+        second = hosts.start(options, 0);
+        let mut last = Duration::ZERO;
+        until("a new silence", || mem::replace(&mut last, second.silence().unwrap()) > last);
+    }
+    for groups in [first, second] {
+        groups.stop().wait().unwrap();
+    }
 }

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use self::host::Host;
+pub use self::readiness::until_ready;
 use super::api::{self, ApiError, ApiResult};
 use super::{Admin, Routes, ServeError, Stopped, backup, probes};
 
@@ -40,10 +41,11 @@ impl Admin {
     /// | `/groups/{id}/ready` | no | The same for one group, or 404 if it is not open |
     /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade` and `backup` |
     ///
-    /// A host becomes ready once the endpoint has run for three seconds, and each of its groups
-    /// has caught up, or has had no leader on any host for ten seconds. It then remains ready,
-    /// unless the process is shutting down or most of its groups have no leader, are paused or have
-    /// failed. A group that you have stopped does not count.
+    /// A host becomes ready once it has known of a group for three seconds, and each of its groups
+    /// has caught up, or has had no leader on any host for ten seconds. An empty host waits for a
+    /// minute without any sign of a peer instead. It then remains ready, unless the process is
+    /// shutting down or most of its groups have no leader, are paused or have failed. A group that
+    /// you have stopped does not count.
     ///
     /// A host sends one backup at a time, and has no dashboard.
     ///

@@ -10,15 +10,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use littleraft::error::{ReadError, Unavailable};
 use littleraft::raw::RawStateMachine;
 use littleraft_dashboard::diagnosis::{has_role, read_barrier};
+use littleraft_groups::Groups;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::host::{GroupState, Host, Listing, STARTING};
 use crate::problem::SHUTTING_DOWN;
@@ -28,8 +29,13 @@ use crate::shutdown::is_shutting_down;
 /// The interval between two listings.
 const INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time in which a wiped host learns from the others which groups it misses.
+/// The time in which a wiped host learns which groups it misses, once the others reach it.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
+/// The time without any sign of a peer after which an empty host counts as new. The peers of a wiped
+/// one may still resolve its name to an old address.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+const SILENT: &str = "the host has no groups and no other host has reached it; it counts as new \
+                      after a minute without a failed handshake or a message for another id";
 /// The time without any sign of a leader after which a group counts as broken on all hosts. It
 /// covers a few elections.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,44 +78,76 @@ fn find_outage<M: RawStateMachine>(host: &Host<M>) -> Option<String> {
 
 /// Lists the groups at each interval, forever, and records when the host has become ready.
 pub(super) async fn monitor<M: RawStateMachine>(host: &Host<M>) {
-    let discovered_at = Instant::now() + DISCOVERY_TIME;
+    let list = |groups: Groups<M>| spawn_blocking(move || read_listing(&groups)).map(|done| done?);
+    monitor_with(host, list).await;
+}
+
+/// Waits until a host that has just started would pass `/ready`, without a port or a thread.
+pub async fn until_ready<M: RawStateMachine>(groups: Groups<M>) {
+    let host = Host::new(groups);
+    let ready = async {
+        while check(&host).is_err() {
+            sleep(INTERVAL / 10).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = monitor_with(&host, |groups| async move { read_listing(&groups) }) => {}
+        () = ready => {}
+    }
+}
+
+async fn monitor_with<M: RawStateMachine, F: Future<Output = io::Result<Listing>>>(
+    host: &Host<M>,
+    list: impl Fn(Groups<M>) -> F,
+) {
     let mut progress = Progress::default();
     loop {
         let now = Instant::now();
-        let listed = update_listing(host).await;
+        let listed = list(host.groups.clone()).await.map(|new| *host.listing.lock() = new.into());
         if host.starting.lock().is_some() {
+            let early = progress.check_discovery(host, now);
             let reason = match listed {
                 // A host that is partitioned sees no leader, although the groups work.
                 Ok(()) => progress.check(host).await.or_else(|| find_outage(host)),
                 Err(error) => Some(format!("cannot list the groups: {}", error.kind())),
             };
-            let early = (now < discovered_at).then(|| STARTING.into());
-            *host.starting.lock() = reason.or(early);
+            *host.starting.lock() = reason.or(early.map(String::from));
         }
         sleep_until(now + INTERVAL).await;
     }
 }
 
-async fn update_listing<M: RawStateMachine>(host: &Host<M>) -> io::Result<()> {
-    let groups = host.groups.clone();
-    let listing = spawn_blocking(move || Listing::read(&groups)).await?;
-    let listing = listing.map_err(|error| match error {
+fn read_listing<M: RawStateMachine>(groups: &Groups<M>) -> io::Result<Listing> {
+    Listing::read(groups).map_err(|error| match error {
         littleraft_groups::Error::Io { source, .. } => source.kind().into(),
         _ => io::Error::other(error),
-    });
-    *host.listing.lock() = Arc::new(listing?);
-    Ok(())
+    })
 }
 
 /// The state of the groups since the start.
 #[derive(Default)]
 struct Progress {
+    /// When the host first had a group, or was reached by one.
+    found_at: Option<Instant>,
     caught_up: BTreeSet<u64>,
     /// When each other group was first listed, or last showed a leader.
     led_at: BTreeMap<u64, Instant>,
 }
 
 impl Progress {
+    /// Returns a reason while the host may not know all its groups.
+    fn check_discovery<M: RawStateMachine>(
+        &mut self,
+        host: &Host<M>,
+        now: Instant,
+    ) -> Option<&'static str> {
+        match host.groups.silence().filter(|_| host.listing().all.is_empty()) {
+            Some(silence) => (silence < SILENCE_TIMEOUT).then_some(SILENT),
+            None => (now < *self.found_at.get_or_insert(now) + DISCOVERY_TIME).then_some(STARTING),
+        }
+    }
+
     /// Checks the groups that have not caught up yet, and describes those that delay readiness.
     async fn check<M: RawStateMachine>(&mut self, host: &Host<M>) -> Option<String> {
         let listing = host.listing();

@@ -68,9 +68,12 @@ fn groups_are_listed_and_found_through_any_host() {
 }
 
 #[test]
-fn status_fails_if_an_empty_host_is_the_only_one_that_responds() {
+fn status_fails_for_an_empty_host_and_for_a_silent_endpoint() {
     let hosts = Hosts::new();
     let empty = Host::start(&hosts, 1);
+    crate::probes::assert_not_ready(&empty.endpoint, "no other host has reached it");
+    empty.run(&hosts, "status").assert_fails("no other host has reached it");
+    create(std::slice::from_ref(&empty), 0..1);
     empty.run_until_success(&hosts, "status");
     let status = hosts.run(&format!("status --endpoints {},{}", empty.endpoint, free_address()));
     status.assert_fails("some endpoints do not respond");
