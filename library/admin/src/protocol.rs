@@ -119,10 +119,16 @@ pub(crate) struct HostAddress {
 /// A group, as one of its hosts sees it.
 #[cfg(any(feature = "cli", feature = "groups"))]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct GroupReport {
     pub id: u64,
+    pub cluster: Option<u64>,
     /// The voters, without witnesses.
     pub hosts: Vec<u64>,
+    /// The read replicas.
+    pub learners: Vec<u64>,
+    pub witnesses: Vec<u64>,
+    pub is_deleted: bool,
     /// The version of that membership.
     pub version: u64,
     pub leader: Option<u64>,

@@ -12,10 +12,12 @@
 //! trash/3               the files of group 3, while they are being deleted
 //! restored/7            what the `restore` command has written, until it replaces `groups/7`
 //! restored/7/replaces   the cluster of its backup, little-endian, if only this group was restored
+//! restored/deleted      the ids that were deleted before the backup of all groups, one per line
 //! kept/7/1              what the first such restore has replaced
 //! kept/journal/1        the first journal that was corrupt
 //! ```
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,6 +31,7 @@ use crate::error::Error;
 use crate::misplaced::{check_no_restore_nearby, check_volume};
 
 const FILE_BYTES_MAX: usize = 1 << 20;
+const DELETED_BYTES_MAX: usize = 1 << 30;
 
 /// The id and the address of each initial member.
 pub(crate) type Members = Vec<(u64, String)>;
@@ -38,6 +41,8 @@ pub(crate) type Members = Vec<(u64, String)>;
 pub struct Directory {
     disk: Arc<dyn Disk>,
     root: PathBuf,
+    /// The contents of `restored/deleted`.
+    deleted: Arc<BTreeSet<u64>>,
 }
 
 littleraft_core::impl_debug!(Directory { root });
@@ -59,7 +64,8 @@ impl Directory {
             ErrorKind::WouldBlock => Error::Locked(root.into()),
             _ => Error::file("lock", root, error),
         })?;
-        let directory = Self { disk, root: root.into() };
+        let deleted = read_deleted(&*disk, root)?.into();
+        let directory = Self { disk, root: root.into(), deleted };
         let groups = directory.ids("trash")?.into_iter().map(|id| directory.path("trash", id));
         for trash in groups.chain([root.join("trash/journal")]) {
             let removed = directory.disk.remove_dir(&trash);
@@ -168,7 +174,21 @@ impl Directory {
     pub(crate) fn departure(&self, group: u64) -> Result<Option<Departure>, Error> {
         let bytes = self.read(&self.path("removed", group))?;
         // An empty or corrupt record still forbids a creation, but proves nothing.
-        Ok(bytes.map(|bytes| minicbor::decode(&bytes).unwrap_or_default()))
+        let record = bytes.map(|bytes| minicbor::decode(&bytes).unwrap_or_default());
+        let deletion = Departure { end: Some(End::Deleted), ..Departure::default() };
+        Ok(record.or(self.deleted.contains(&group).then_some(deletion)))
+    }
+
+    /// Returns the groups whose last departure is a deletion, each with its cluster if that is known.
+    pub(crate) fn deleted(&self) -> Result<Vec<(u64, Option<u64>)>, Error> {
+        let mut groups = BTreeSet::clone(&self.deleted);
+        groups.extend(self.ids("removed")?);
+        let mut deleted = Vec::new();
+        for group in groups {
+            let deletion = self.departure(group)?.filter(Departure::is_deletion);
+            deleted.extend(deletion.map(|departure| (group, departure.cluster)));
+        }
+        Ok(deleted)
     }
 
     /// Records a departure, and deletes the files of the group, or keeps them after a restore.
@@ -257,6 +277,18 @@ impl Directory {
 
     fn path(&self, parent: &str, group: u64) -> PathBuf {
         self.root.join(parent).join(group.to_string())
+    }
+}
+
+fn read_deleted(disk: &dyn Disk, root: &Path) -> Result<BTreeSet<u64>, Error> {
+    let path = root.join("restored/deleted");
+    let parse = |bytes: Vec<u8>| -> io::Result<_> {
+        let text = String::from_utf8(bytes).map_err(io::Error::other)?;
+        text.split_whitespace().map(|id| id.parse().map_err(io::Error::other)).collect()
+    };
+    match disk.read_file(&path, DELETED_BYTES_MAX).and_then(parse) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
+        deleted => deleted.map_err(|error| Error::file("read", &path, error)),
     }
 }
 

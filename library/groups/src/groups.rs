@@ -260,6 +260,16 @@ impl<M: RawStateMachine> Groups<M> {
         self.replicas().remove(group)
     }
 
+    /// Returns the groups that this host has recorded as deleted, each with its cluster if that is
+    /// known. A restore may have brought one back since.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be read.
+    #[doc(hidden)]
+    pub fn deleted(&self) -> Result<Vec<(u64, Option<u64>)>, Error> {
+        self.replicas().directory.deleted()
+    }
+
     /// Returns whether a group has recently shown a leader, even if it does not run on this host.
     #[doc(hidden)]
     pub fn has_leader(&self, group: u64) -> bool {

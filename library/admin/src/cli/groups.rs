@@ -1,9 +1,10 @@
-//! The commands for all groups of a set of hosts: `groups`, and `backup` without a group.
+//! The commands for the groups of a set of hosts: `groups`, `delete-group`, and `backup` without a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
+use axum::body::to_bytes;
 use littleraft::disk::{Disk, RealDisk};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -11,22 +12,27 @@ use tokio::time::timeout;
 use super::client::{Probed, parse};
 use super::hosts::collect_reports;
 use super::output::{Output, table};
+use super::placement::Placement;
 use super::{Error, backup};
 use crate::http::{Http, RequestError, lost};
 use crate::protocol::{GroupReport, RESPONSE_TIMEOUT};
 
-/// The file in a backup of all groups that has the hosts of each one. It is written last.
-pub(super) const PLACEMENT: &str = "groups.json";
-/// The file that has the reasons why such a backup may lack groups, if there are any.
+/// The file that has the reasons why a backup of all groups may lack some, if there are any.
 pub(super) const FAILURES: &str = "failures.txt";
-
-/// The hosts of each group.
-pub(super) type Placement = BTreeMap<u64, Vec<u64>>;
+/// The routes that list the groups of a host.
+const LIVE: &str = "/groups";
+const WITH_DELETED: &str = "/groups?deleted";
+/// The deleted groups accumulate, and this is enough for millions.
+const LIST_BYTES_MAX: usize = 1 << 30;
 
 /// What all hosts that respond report about their groups.
 struct Survey {
     http: Http,
+    /// The endpoints of those hosts.
+    endpoints: Vec<String>,
     groups: BTreeMap<u64, Group>,
+    /// Only a survey for a backup has all of them.
+    deleted: BTreeSet<u64>,
     /// Why each other host has not responded.
     errors: Vec<String>,
 }
@@ -34,12 +40,12 @@ struct Survey {
 struct Group {
     /// The newest report.
     report: GroupReport,
-    /// The endpoints of the hosts that have the group.
+    /// The endpoints of the hosts that have the group, starting with that of the report.
     endpoints: Vec<String>,
 }
 
 pub(super) async fn list(probed: Probed, output: Output) -> Result<(), Error> {
-    let survey = Survey::take(probed).await?;
+    let survey = Survey::take(probed, LIVE).await?;
     let reports = || survey.groups.values().map(|group| &group.report);
     let rows: Vec<Value> = reports()
         .map(|report| json!({"group": report.id, "hosts": report.hosts, "leader": report.leader}))
@@ -56,26 +62,31 @@ pub(super) async fn back_up(probed: Probed, dir: &Path, output: Output) -> Resul
             format!("{} already exists; back up all groups into a new directory", dir.display());
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, text).into());
     }
-    let survey = Survey::take(probed).await?;
+    let mut survey = Survey::take(probed, WITH_DELETED).await?;
     RealDisk.create_dir(dir)?;
-    let mut placement = Placement::new();
-    let mut failures = Vec::new();
-    for (&id, group) in &survey.groups {
-        match survey.back_up_group(id, &dir.join(file_name(id))).await {
-            Ok(()) => drop(placement.insert(id, group.report.hosts.clone())),
-            Err(error) => failures.push(format!("group {id}: {error}")),
-        }
-    }
+    let mut placement = Placement::default();
+    let mut failed = survey.save_groups(survey.groups.keys().copied(), dir, &mut placement).await;
     // Such a host may have a group that no other host knows.
-    failures.extend(survey.errors);
-    let save =
-        |name, bytes: &[u8]| RealDisk.replace_file(&std::path::absolute(dir)?.join(name), bytes);
-    if !failures.is_empty() {
-        save(FAILURES, failures.join("; ").as_bytes())?;
+    let silent_hosts = survey.errors.clone();
+    // A group may have moved, or may have been deleted.
+    if !failed.is_empty()
+        && let Ok(again) = survey.repeat().await
+    {
+        survey = again;
+        let remaining = failed.into_keys().filter(|id| !survey.deleted.contains(id));
+        failed = survey.save_groups(remaining, dir, &mut placement).await;
     }
-    save(PLACEMENT, &serde_json::to_vec(&placement).map_err(io::Error::from)?)?;
-    let ids: Vec<_> = placement.keys().collect();
-    let hosts: BTreeSet<_> = placement.values().flatten().collect();
+    let failures = failed.iter().map(|(id, error)| format!("group {id}: {error}"));
+    let failures: Vec<_> = failures.chain(silent_hosts).collect();
+    if !failures.is_empty() {
+        let path = std::path::absolute(dir)?.join(FAILURES);
+        RealDisk.replace_file(&path, failures.join("; ").as_bytes())?;
+    }
+    placement.deleted = survey.deleted;
+    placement.deleted.retain(|id| !placement.voters.contains_key(id));
+    placement.save(dir)?;
+    let ids: Vec<_> = placement.voters.keys().collect();
+    let hosts = placement.hosts();
     let text = format!("saved {} groups of the hosts {hosts:?} in {}", ids.len(), dir.display());
     output.print(json!({"groups": ids, "hosts": hosts}), text)?;
     if failures.is_empty() { Ok(()) } else { Err(Error::IncompleteBackup(failures)) }
@@ -87,46 +98,81 @@ pub(super) fn file_name(group: u64) -> String {
 
 /// Finds a group on the hosts that the `probed` ones know.
 pub(super) async fn find(probed: Probed, group: u64) -> Result<Probed, Error> {
-    let survey = Survey::take(probed).await?;
-    survey.probe(group).await
+    Survey::take(probed, LIVE).await?.probe(group).await
+}
+
+pub(super) async fn delete(probed: Probed, id: u64, output: Output) -> Result<(), Error> {
+    let survey = Survey::take(probed, WITH_DELETED).await?;
+    if !survey.deleted.contains(&id) {
+        let group = survey.groups.get(&id).ok_or(Error::UnknownGroup(id))?;
+        let response = survey.http.open(&group.endpoints[0], "/delete-group", Some(id.to_string()));
+        parse::<()>(timeout(2 * RESPONSE_TIMEOUT, response).await.map_err(lost)??).await?;
+    }
+    output.print(json!({"deleted": id}), format!("group {id} is deleted"))
 }
 
 impl Survey {
-    async fn take(probed: Probed) -> Result<Self, Error> {
+    async fn take(probed: Probed, route: &str) -> Result<Self, Error> {
         if !probed.has_hosts() {
             return Err(Error::NoHosts);
         }
-        let mut survey = Self {
-            http: probed.http.clone(),
-            groups: BTreeMap::new(),
-            errors: probed.errors.clone(),
-        };
+        let (http, errors) = (probed.http.clone(), probed.errors.clone());
+        let (endpoints, groups, deleted) = Default::default();
+        let mut survey = Self { http, endpoints, groups, deleted, errors };
+        let mut deletions = Vec::new();
         for (id, (_, reached)) in collect_reports(probed).await? {
             match reached {
                 Ok(host) => {
-                    let reports = survey.request_groups(&host.address).await;
-                    survey.add(&host.address, reports.map_err(|error| Error::Host(id, error))?);
+                    let reports = survey.request_groups(&host.address, route).await;
+                    let mut reports = reports.map_err(|error| Error::Host(id, error))?;
+                    deletions.extend(reports.extract_if(.., |report| report.is_deleted));
+                    survey.add(host.address, reports);
                 }
                 Err(reason) => survey.errors.push(format!("host {id}: {reason}")),
             }
         }
+        deletions.iter().for_each(|deletion| survey.add_deletion(deletion));
         Ok(survey)
     }
 
-    async fn request_groups(&self, endpoint: &str) -> Result<Vec<GroupReport>, RequestError> {
-        let response = timeout(RESPONSE_TIMEOUT, self.http.open(endpoint, "/groups", None));
-        parse(response.await.map_err(lost)??).await
+    async fn repeat(&self) -> Result<Self, Error> {
+        let addresses: Vec<&str> = self.endpoints.iter().map(String::as_str).collect();
+        Self::take(Probed::new(self.http.clone(), &addresses, None).await?, WITH_DELETED).await
     }
 
-    fn add(&mut self, endpoint: &str, reports: Vec<GroupReport>) {
+    async fn request_groups(
+        &self,
+        endpoint: &str,
+        route: &str,
+    ) -> Result<Vec<GroupReport>, RequestError> {
+        let request = async {
+            let body = self.http.open(endpoint, route, None).await?;
+            let bytes = to_bytes(body, LIST_BYTES_MAX).await.map_err(lost)?;
+            serde_json::from_slice(&bytes).map_err(lost)
+        };
+        timeout(2 * RESPONSE_TIMEOUT, request).await.map_err(lost)?
+    }
+
+    fn add(&mut self, endpoint: String, reports: Vec<GroupReport>) {
         let rank = |report: &GroupReport| (report.leader.is_some(), report.version);
         for report in reports {
             let new = || Group { report: report.clone(), endpoints: Vec::new() };
             let group = self.groups.entry(report.id).or_insert_with(new);
-            group.endpoints.push(endpoint.into());
+            group.endpoints.push(endpoint.clone());
             if rank(&report) > rank(&group.report) {
                 group.report = report;
+                group.endpoints.rotate_right(1);
             }
+        }
+        self.endpoints.push(endpoint);
+    }
+
+    /// Removes a group that some hosts have not discarded yet, unless it may have been restored.
+    fn add_deletion(&mut self, GroupReport { id, cluster, .. }: &GroupReport) {
+        let is_same = |group: &Group| cluster.is_some() && group.report.cluster == *cluster;
+        if self.groups.get(id).is_none_or(is_same) {
+            self.groups.remove(id);
+            self.deleted.insert(*id);
         }
     }
 
@@ -139,7 +185,24 @@ impl Survey {
         })
     }
 
-    async fn back_up_group(&self, id: u64, path: &Path) -> Result<(), Error> {
-        backup::save_file(&self.probe(id).await?.into_client()?, path).await.map(drop)
+    /// Saves groups in `dir`, and returns the errors of those that it has not added to `placement`.
+    async fn save_groups(
+        &self,
+        ids: impl Iterator<Item = u64>,
+        dir: &Path,
+        placement: &mut Placement,
+    ) -> BTreeMap<u64, Error> {
+        let mut failed = BTreeMap::new();
+        for id in ids {
+            let save = async {
+                let client = self.probe(id).await?.into_client()?;
+                backup::save_file(&client, &dir.join(file_name(id))).await
+            };
+            match save.await {
+                Ok(_) => placement.add(&self.groups[&id].report),
+                Err(error) => drop(failed.insert(id, error)),
+            }
+        }
+        failed
     }
 }

@@ -31,6 +31,7 @@ mod groups;
 mod hosts;
 mod member;
 mod output;
+mod placement;
 mod platform;
 mod recover;
 mod restore;
@@ -64,7 +65,7 @@ use self::timing::TimingCommand;
 const STATE_DIR: &str = "state";
 
 /// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`,
-/// `groups`, `drain`, `restore` and `recover`. Flatten this type into the subcommands of your own
+/// `groups`, `delete-group`, `drain`, `restore` and `recover`. Flatten this type into the subcommands of your own
 /// [`clap::Parser`].
 #[derive(Clone, Debug)]
 pub struct Command(Subcommand);
@@ -77,6 +78,14 @@ enum Subcommand {
     Cluster(ClusterCommand),
     /// List the groups of all hosts, each with its hosts and its leader
     Groups(GroupsArgs),
+    /// Delete a group and its data on all hosts, even if their disks are full. Its ID cannot be used
+    /// again
+    DeleteGroup {
+        /// ID of the group
+        id: u64,
+        #[command(flatten)]
+        args: GroupsArgs,
+    },
     /// Move all leaders off a host with groups, until it restarts
     Drain(DrainArgs),
     /// Create the data directory of a new cluster's member from a backup, or restore groups
@@ -157,6 +166,10 @@ impl GroupsArgs {
     async fn run(&self) -> Result<(), Error> {
         groups::list(self.target.probe(None).await?, self.output).await
     }
+
+    async fn delete(&self, id: u64) -> Result<(), Error> {
+        groups::delete(self.target.probe(None).await?, id, self.output).await
+    }
 }
 
 impl Command {
@@ -170,6 +183,7 @@ impl Command {
         let result = match &self.0 {
             Subcommand::Cluster(command) => command.run().await,
             Subcommand::Groups(args) => args.run().await,
+            Subcommand::DeleteGroup { id, args } => args.delete(*id).await,
             Subcommand::Drain(args) => args.run().await,
             Subcommand::Restore(args) => args.run(),
             Subcommand::Recover(args) => args.run(),
@@ -188,11 +202,9 @@ impl Command {
         open: impl FnMut(&Path) -> io::Result<M>,
     ) -> Result<(), CommandError> {
         match &self.0 {
-            Subcommand::Cluster(_) | Subcommand::Groups(_) | Subcommand::Drain(_) => {
-                self.run().await
-            }
             Subcommand::Restore(args) => args.run_durable(open).map_err(CommandError),
             Subcommand::Recover(args) => args.run_durable(open).map_err(CommandError),
+            _ => self.run().await,
         }
     }
 }

@@ -16,6 +16,7 @@ use serde_json::json;
 use super::backup::{backup_error, verify};
 use super::member::parse_member;
 use super::output::{Output, progress};
+use super::placement::Members;
 use super::recover::NEXT_STEPS;
 use super::restore_host::HostRestore;
 use super::staging::Staging;
@@ -114,6 +115,9 @@ impl RestoreArgs {
         let steps = host.plan()?;
         let sources = steps.iter().map(|step| self.source(&step.backup, &step.members));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
+        if group.is_none() {
+            host.stage_deletions()?;
+        }
         for (step, source) in steps.iter().zip(&sources) {
             host.stage(step.group, source.backup.cluster(), |dir| fill(source, dir))?;
         }
@@ -138,7 +142,7 @@ impl RestoreArgs {
         mut fill: impl FnMut(&Source, &Path) -> Result<u64, Error>,
     ) -> Result<(), Error> {
         let members = self.members();
-        let source = self.source(&self.backup, &members)?;
+        let source = self.source(&self.backup, &Members::voters(members.clone()))?;
         let cluster = Staging::new(data_dir).restore(false, |dir| fill(&source, dir))?;
 
         let id = self.id;
@@ -180,15 +184,16 @@ impl RestoreArgs {
         Err(io::Error::new(io::ErrorKind::InvalidInput, text))
     }
 
-    fn source(&self, path: &Path, members: &[(u64, String)]) -> Result<Source, Error> {
+    fn source(&self, path: &Path, members: &Members) -> Result<Source, Error> {
         let backup = verify(path).map_err(backup_error(path))?;
-        let mut restoration = backup.restoration(self.id, members.to_vec());
+        let mut restoration = backup.restoration(self.id, members.all.clone());
+        restoration.set_roles(&members.learners, &members.witnesses);
         if let Some(token) = &self.cluster_token {
             restoration = restoration.cluster_token(token);
         }
         // Several restored members must derive the same id. A single one needs no agreement, and a
         // random id rejects the members of an earlier restore of this backup.
-        if members.len() == 1 || self.group.is_some() {
+        if members.all.len() == 1 || self.group.is_some() {
             restoration = restoration.cluster_id(RandomState::new().hash_one(()));
         }
         Ok(Source { path: path.into(), backup, restoration })

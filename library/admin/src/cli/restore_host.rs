@@ -4,14 +4,15 @@
 //! it starts, or within a second if it is running.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use littleraft::disk::{Disk, RealDisk};
 
 use super::Error;
-use super::groups::{FAILURES, PLACEMENT, Placement, file_name};
+use super::groups::{FAILURES, file_name};
+use super::placement::{Members, Placement};
 use super::work_dir::WorkDir;
 use crate::offline::preserve_owner;
 
@@ -19,16 +20,13 @@ use crate::offline::preserve_owner;
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The id and the address of each member.
-type Members = Vec<(u64, String)>;
-
 /// What the operator has requested.
 pub(super) struct HostRestore<'a> {
     /// A directory with all groups, or the file of one.
     pub backup: &'a Path,
     pub dir: &'a Path,
     pub id: u64,
-    pub hosts: &'a Members,
+    pub hosts: &'a [(u64, String)],
     pub group: Option<u64>,
 }
 
@@ -45,21 +43,19 @@ impl HostRestore<'_> {
         let Some(group) = self.group else {
             self.check_new_host()?;
             let steps = self.steps()?.into_values();
-            return Ok(steps
-                .filter(|step| step.members.iter().any(|(id, _)| *id == self.id))
-                .collect());
+            return Ok(steps.filter(|step| step.members.full().any(|id| id == self.id)).collect());
         };
         let step = if self.backup.is_dir() {
             self.steps()?
                 .remove(&group)
                 .ok_or_else(|| invalid(format!("the backup has no group {group}")))?
         } else {
-            Step { group, backup: self.backup.into(), members: self.hosts.clone() }
+            Step { group, backup: self.backup.into(), members: Members::voters(self.hosts.into()) }
         };
-        // The other members start empty, and only the lowest one can supply the state.
-        match step.members.iter().map(|(id, _)| *id).min() {
+        // The other members start empty, and only the founder can supply the state.
+        match step.members.founder() {
             Some(founder) if founder != self.id => Err(invalid(format!(
-                "restore group {group} on host {founder}, its member with the lowest ID"
+                "restore group {group} on host {founder}, its voter with the lowest ID"
             ))),
             _ => Ok(vec![step]),
         }
@@ -95,6 +91,16 @@ impl HostRestore<'_> {
         Ok(RealDisk.sync_dir(&restored)?)
     }
 
+    /// Passes the ids of the deleted groups to a new host, so that it never creates them again.
+    pub(super) fn stage_deletions(&self) -> Result<(), Error> {
+        let deleted = Placement::load(self.backup)?.deleted;
+        let text: String = deleted.iter().map(|group| format!("{group}\n")).collect();
+        let restored = path::absolute(self.dir)?.join("restored");
+        let file = restored.join("deleted");
+        preserve_owner(&restored, || RealDisk.create_dir(&restored))?;
+        Ok(preserve_owner(&restored, || RealDisk.replace_file(&file, text.as_bytes()))?)
+    }
+
     /// Returns whether a running host has taken the group, so that the old one has stopped.
     pub(super) fn await_host(&self, group: u64) -> bool {
         let staged = self.dir.join("restored").join(group.to_string());
@@ -105,16 +111,13 @@ impl HostRestore<'_> {
         !staged.exists()
     }
 
-    /// A group returns to its hosts if all of them are listed, and otherwise has all listed hosts.
     fn steps(&self) -> Result<BTreeMap<u64, Step>, Error> {
-        let step = |(group, former): (u64, Vec<u64>)| {
-            let mut members = self.hosts.clone();
-            if former.iter().all(|id| members.iter().any(|(listed, _)| listed == id)) {
-                members.retain(|(id, _)| former.contains(id));
-            }
+        let placement = self.placement()?;
+        let step = |&group: &u64| {
+            let members = placement.members(group, self.hosts);
             (group, Step { group, backup: self.backup.join(file_name(group)), members })
         };
-        Ok(self.placement()?.into_iter().map(step).collect())
+        Ok(placement.voters.keys().map(step).collect())
     }
 
     fn placement(&self) -> Result<Placement, Error> {
@@ -126,9 +129,7 @@ impl HostRestore<'_> {
         if let Ok(reasons) = fs::read_to_string(self.backup.join(FAILURES)) {
             eprintln!("warning: the backup may lack groups ({reasons})");
         }
-        let path = self.backup.join(PLACEMENT);
-        let read = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
-        read.map_err(|source| Error::Backup { path, source })
+        Placement::load(self.backup)
     }
 
     /// One command must not roll back every group of a working host.

@@ -99,6 +99,16 @@ impl Restoration {
         self
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn set_roles(&mut self, learners: &[u64], witnesses: &[u64]) {
+        for member in &mut self.members {
+            if learners.contains(&member.id.0) {
+                *member = Member::learner(member.id, &member.address);
+            }
+            member.witness = witnesses.contains(&member.id.0);
+        }
+    }
+
     /// Returns the position and library state that the state machine must store before its replica
     /// starts, as if they had been passed to
     /// [`commit`](littleraft::raw::DurableStateMachine::commit).

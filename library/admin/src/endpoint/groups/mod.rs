@@ -37,7 +37,7 @@ impl Admin {
     /// | `/health` | no | 200 until the host has stopped, even if groups have failed |
     /// | `/ready` | no | 200 if the host is ready, or 503 with the reason |
     /// | `/metrics` | no | Prometheus metrics, whose number does not depend on the groups |
-    /// | `/status`, `/groups`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
+    /// | `/status`, `/groups`, `/delete-group`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
     /// | `/groups/{id}/ready` | no | The same for one group, or 404 if it is not open |
     /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade` and `backup` |
     ///
@@ -100,6 +100,7 @@ impl Admin {
         let api = for_each_group(api::routes::<M>().merge(backup::routes::<M>()))
             .route("/status", get(status::report).with_state(host.clone()))
             .route("/groups", get(status::list).with_state(host.clone()))
+            .route("/delete-group", post(delete).with_state(host.clone()))
             .route("/drain", post(drain).with_state(host.clone()))
             .route("/finish-upgrade", post(finish_upgrade).with_state(host.clone()));
         Routes { public, protected: self.protect(api), stopped }
@@ -142,6 +143,13 @@ async fn finish_upgrade<M: RawStateMachine>(
 ) -> ApiResult<()> {
     let started = spawn_blocking(move || host.groups.finish_upgrade()).await;
     started.map_err(ApiError::unavailable)?.await.map(Json).map_err(ApiError::failed)
+}
+
+async fn delete<M: RawStateMachine>(
+    State(host): State<Arc<Host<M>>>,
+    Json(group): Json<u64>,
+) -> ApiResult<()> {
+    host.groups.delete(group).await.map(Json).map_err(ApiError::failed)
 }
 
 /// Starts a drain and waits for it, or cancels it.

@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::Uri;
 use futures_util::future::join_all;
+use littleraft::error::StopReason;
 use littleraft::membership::{Member, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{self, Status};
+use littleraft_dashboard::diagnosis::is_read_replica;
 use littleraft_groups::HostStatus;
 use tokio::task::spawn_blocking;
 
@@ -60,25 +63,44 @@ pub(super) async fn report<M: RawStateMachine>(
     })
 }
 
-/// Lists the groups as they are on the disk now, so that a backup includes the newest ones.
+/// Lists the groups as they are on the disk now, so that a backup includes the newest ones. With the
+/// query `deleted`, the deleted ones follow.
 pub(super) async fn list<M: RawStateMachine>(
     State(host): State<Arc<Host<M>>>,
+    uri: Uri,
 ) -> ApiResult<Vec<GroupReport>> {
-    let groups = host.groups.clone();
-    let ids = spawn_blocking(move || groups.list()).await.map_err(ApiError::unavailable)?;
-    let report = |id| match host.groups.get(id) {
-        Ok(replica) => group_report(id, &replica.status()),
-        Err(_) => GroupReport { id, ..GroupReport::default() },
-    };
-    Ok(Json(ids.map_err(ApiError::failed)?.into_iter().map(report).collect()))
+    let reports = spawn_blocking(move || {
+        let report = |id| match host.groups.get(id) {
+            Ok(replica) => group_report(id, &replica.status()),
+            Err(_) => GroupReport { id, ..GroupReport::default() },
+        };
+        let mut reports: Vec<_> = host.groups.list()?.into_iter().map(report).collect();
+        if uri.query() == Some("deleted") {
+            let report = |(id, cluster)| GroupReport {
+                id,
+                cluster,
+                is_deleted: true,
+                ..GroupReport::default()
+            };
+            reports.extend(host.groups.deleted()?.into_iter().map(report));
+        }
+        Ok::<_, littleraft_groups::Error>(reports)
+    });
+    reports.await.map_err(ApiError::unavailable)?.map(Json).map_err(ApiError::failed)
 }
 
 fn group_report(id: u64, status: &Status) -> GroupReport {
-    let is_full_voter = |member: &&Member| member.role == Role::Voter && !member.is_witness;
-    let voters = status.membership.members.iter().filter(is_full_voter);
+    let select = |matches: &dyn Fn(&Member) -> bool| {
+        let members = status.membership.members.iter();
+        members.filter(|member| matches(member)).map(|member| member.id.0).collect()
+    };
     GroupReport {
         id,
-        hosts: voters.map(|member| member.id.0).collect(),
+        cluster: status.cluster_id,
+        hosts: select(&|member| member.role == Role::Voter && !member.is_witness),
+        learners: select(&|member| is_read_replica(status, member.id) && !member.is_witness),
+        witnesses: select(&|member| member.role == Role::Voter && member.is_witness),
+        is_deleted: status.stopped == Some(StopReason::Deleted),
         version: status.membership.version,
         leader: status.leader.map(|leader| leader.0),
     }

@@ -115,6 +115,19 @@ fn cluster_commands_apply_to_one_group() {
 }
 
 #[test]
+fn group_is_deleted_through_any_host() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..1);
+    create(&members[1..], 7..8);
+    members[0].run_until_success(&hosts, "status --group 7");
+    for _ in 0..2 {
+        assert_eq!(members[0].run(&hosts, "delete-group 7").text(), "group 7 is deleted\n");
+    }
+    until("the removal", || members.iter().all(|host| host.list().unwrap() == [0]));
+    members[0].run(&hosts, "delete-group 8").assert_fails("no host that responds has group 8");
+}
+
+#[test]
 fn drain_moves_all_leaders_until_it_is_canceled() {
     let hosts = Hosts::new();
     let [first, second] = start_hosts(&hosts, 0..4);

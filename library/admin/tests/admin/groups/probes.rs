@@ -113,9 +113,14 @@ fn only_probes_and_metrics_are_public() {
     {
         assert_eq!(client.get(path).code, 401, "{path}");
     }
-    for path in
-        ["/drain", "/finish-upgrade", "/groups/0/members", "/groups/0/leader", "/groups/0/timing"]
-    {
+    for path in [
+        "/delete-group",
+        "/drain",
+        "/finish-upgrade",
+        "/groups/0/members",
+        "/groups/0/leader",
+        "/groups/0/timing",
+    ] {
         assert_eq!(client.request("POST", path, "true").unwrap().code, 401, "{path}");
     }
     let client = client.with_token();

@@ -1,14 +1,17 @@
 //! Backups and restores of all groups, and of one group on running hosts.
 
-use littleraft::membership::MemberChange;
+use std::thread;
+
+use littleraft::membership::{MemberChange, Witness};
+use littleraft::{Builder, Replica};
 use littleraft_admin::offline::inspect_cluster;
-use littleraft_groups::{Groups, Options};
+use littleraft_groups::{Error, Groups, Options};
 use littleraft_test_support::fixtures::{release_text, unpack_files};
-use littleraft_test_support::{until, until_some};
+use littleraft_test_support::{free_address, until, until_some};
 
 use super::{Host, create, start_hosts};
 use crate::fixture::machines::{App, Counter};
-use crate::fixture::{Hosts, assert_contains, wait};
+use crate::fixture::{Hosts, admin, assert_contains, wait};
 
 /// Returns the flags that restore groups on the host `id`.
 fn flags(id: u64, addresses: &[String]) -> String {
@@ -63,6 +66,80 @@ fn all_groups_return_to_their_hosts() {
         assert_eq!(until_some("a read", || total(&members[host], group)), 10 + group);
     }
     assert_eq!(members.each_ref().map(|host| host.list().unwrap()), [vec![0], vec![0, 1], vec![1]]);
+}
+
+#[test]
+fn restore_of_all_hosts_keeps_learners_witnesses_and_deleted_ids() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<2>(&hosts, 0..0);
+    let addresses = [&members[0].address, &members[1].address, &free_address().to_string()];
+    let addresses = addresses.map(String::clone);
+    let start_witness = || {
+        let options = Options::new(3, &addresses[2], hosts.path("3"));
+        let config = hosts.config.clone();
+        let start =
+            move |_, builder: Builder<Witness>| builder.config(config.clone()).start_witness();
+        let groups = Groups::start(options, start).unwrap();
+        admin().serve_groups(&groups, "127.0.0.1:0").unwrap();
+        groups
+    };
+    let witness = start_witness();
+    // The learner has the lowest id.
+    create(&members[1..], 0..2);
+    let change = MemberChange::new().add_learner(1, &addresses[0]).add_witness(3, &addresses[2]);
+    let replica = members[1].get(0).unwrap();
+    wait(replica.change_members(change));
+    wait(replica.propose(5));
+    wait(members[1].delete(1));
+    until("the learner has joined", || total(&members[0], 0) == Some(5));
+    members[1].run_until_success(&hosts, "status");
+    members[1].run(&hosts, "backup all").text();
+    let roles = |replica: &Replica<Counter>| {
+        let members = replica.status().membership.members.clone();
+        members.iter().map(|own| (own.id, own.role, own.is_witness)).collect::<Vec<_>>()
+    };
+    let before = roles(&replica);
+    drop(members);
+    wait(witness.stop());
+
+    for id in 1..=3 {
+        hosts.wipe(id);
+        hosts.run(&format!("restore all {}", flags(id, &addresses))).text();
+    }
+    let witness = start_witness();
+    let members = [1, 2].map(|id| Host::start_at(&hosts, id, addresses[id as usize - 1].clone()));
+    for host in &members {
+        assert_eq!(until_some("a read", || total(host, 0)), 5);
+        assert_eq!(roles(&host.get(0).unwrap()), before);
+        assert!(matches!(host.create(1, [(host.id, &host.address)]), Err(Error::Deleted(1))));
+    }
+    members[1].run_until_success(&hosts, "status");
+    members[1].run(&hosts, "backup again").text();
+    let details = |name: &str| std::fs::read(hosts.path(name).join("details.json")).unwrap();
+    assert_eq!(details("again"), details("all"));
+    wait(witness.stop());
+}
+
+#[test]
+fn backup_follows_groups_that_are_moved_or_deleted_meanwhile() {
+    let hosts = Hosts::new();
+    let members = start_hosts::<3>(&hosts, 0..0);
+    create(&members[..2], 0..1);
+    create(&members[..1], 1..3);
+    // The backup waits for the first group.
+    wait(members[1].get(0).unwrap().stop());
+    until("no leader", || members[0].get(0).unwrap().status().leader.is_none());
+    let endpoints = members.each_ref().map(|host| host.endpoint.as_str()).join(",");
+    thread::scope(|scope| {
+        let backup = scope.spawn(|| hosts.run(&format!("backup all --endpoints {endpoints}")));
+        until("the survey", || hosts.path("all").exists());
+        let change = MemberChange::new().replace(1, 3, &members[2].address);
+        let _moving = members[0].get(1).unwrap().change_members(change);
+        wait(members[0].delete(2));
+        until("the move", || members[0].get(1).is_err() && members[2].route(1).is_some());
+        members[1].open(0).unwrap();
+        assert_eq!(backup.join().unwrap().text(), "saved 2 groups of the hosts {1, 2, 3} in all\n");
+    });
 }
 
 #[test]

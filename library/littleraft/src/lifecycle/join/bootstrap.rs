@@ -1,6 +1,6 @@
 //! How the initial members create a cluster.
 //!
-//! The *founder* is the initial member with the lowest id that is not a witness. It creates the
+//! The *founder* is the initial voter with the lowest id that is not a witness. It creates the
 //! cluster once **all** initial members have replied to this process that they have no cluster and
 //! the same settings. A majority would not do, because two wiped members out of three could then
 //! bootstrap again while the third has all the data.
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
 use littleraft_core::message::Ping;
-use littleraft_core::{Instant, Member, MemberId, Membership, ReplicaId};
+use littleraft_core::{Instant, Member, MemberId, Membership, ReplicaId, Role};
 
 use super::applicant::{Applicant, DiskContents};
 use super::discovery::{Discovery, PEERS_MAX};
@@ -192,11 +192,9 @@ impl Bootstrap {
             if directory_id.is_none() {
                 missing.push(member.id);
             }
-            members.push(Member {
-                directory_id,
-                witness: member.witness,
-                ..Member::voter(member.id, &member.address)
-            });
+            let new = if is_learner(member) { Member::learner } else { Member::voter };
+            let new = new(member.id, &member.address);
+            members.push(Member { directory_id, witness: member.witness, ..new });
         }
         if !missing.is_empty() {
             return Err(if let DiskContents::Restored(_) = own.data {
@@ -356,6 +354,12 @@ impl Bootstrap {
     }
 
     fn founder(&self) -> Option<ReplicaId> {
-        self.members.iter().filter(|member| !member.witness).map(|member| member.id).min()
+        let voters = self.members.iter().filter(|member| !member.witness && !is_learner(member));
+        voters.map(|member| member.id).min()
     }
+}
+
+/// Only a restore has initial members that are learners.
+fn is_learner(member: &Member) -> bool {
+    member.role == Some(Role::Learner)
 }
