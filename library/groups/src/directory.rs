@@ -141,9 +141,10 @@ impl Directory {
         }
     }
 
-    /// Returns the groups whose creation has not been completed.
+    /// Returns the groups whose creation has not been completed, even if its record is unfinished.
     pub(crate) fn creations(&self) -> Result<Vec<u64>, Error> {
-        self.ids("creating")
+        let names = self.names("creating")?;
+        Ok(names.iter().filter_map(|name| name.trim_end_matches(".tmp").parse().ok()).collect())
     }
 
     /// Returns the initial members of such a group.
@@ -164,10 +165,11 @@ impl Directory {
     /// A crash may undo this, after which the creation is repeated without any effect.
     pub(crate) fn end_creation(&self, group: u64) -> Result<(), Error> {
         let path = self.path("creating", group);
-        match self.disk.remove(&path) {
+        let remove = |path: &PathBuf| match self.disk.remove(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(|error| Error::file("delete", &path, error)),
-        }
+            removed => removed.map_err(|error| Error::file("delete", path, error)),
+        };
+        remove(&path.with_extension("tmp")).and_then(|()| remove(&path))
     }
 
     /// Returns the last departure of a group, even if it has since returned.
@@ -262,12 +264,16 @@ impl Directory {
     }
 
     fn ids(&self, name: &str) -> Result<Vec<u64>, Error> {
-        let dir = self.root.join(name);
-        let names = self.disk.list(&dir).map_err(|error| Error::file("list", &dir, error))?;
+        let names = self.names(name)?;
         let id = |name: &String| name.parse().ok().filter(|id: &u64| id.to_string() == *name);
         let mut ids: Vec<u64> = names.iter().filter_map(id).collect();
         ids.sort_unstable();
         Ok(ids)
+    }
+
+    fn names(&self, name: &str) -> Result<Vec<String>, Error> {
+        let dir = self.root.join(name);
+        self.disk.list(&dir).map_err(|error| Error::file("list", &dir, error))
     }
 
     fn exists(&self, path: &Path) -> Result<bool, Error> {
