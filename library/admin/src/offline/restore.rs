@@ -286,5 +286,7 @@ fn create_storage(
         return Err(Cause::Exists { dir: dir.into() }.into());
     }
     let identity = Identity { cluster: 0, replica, directory_id: env.random };
-    Ok(Storage::open(env.disk.clone(), dir, Options::default(), &identity)?)
+    // A host may restore a thousand groups, and the replica enlarges its log as needed.
+    let options = Options { first_segment_bytes: 128 << 10, is_frugal: true, ..Options::default() };
+    Ok(Storage::open(env.disk.clone(), dir, options, &identity)?)
 }
