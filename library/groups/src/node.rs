@@ -25,6 +25,7 @@ use crate::versions::Versions;
 /// The number of ticks between two rounds of balancing, within which the heartbeats show the effect
 /// of the previous round.
 const BALANCE_TICKS: u64 = 10;
+const ANNOUNCEMENT_TICKS: u64 = 100;
 /// The time in which the other hosts learn that this one is draining, and complete their transfers.
 const DRAIN_MIN: Duration = Duration::from_millis(500);
 const DRAIN_MAX: Duration = Duration::from_secs(25);
@@ -209,6 +210,9 @@ impl<M: RawStateMachine> Node<M> {
             let peers = self.endpoint.peers();
             if tick % BALANCE_TICKS == 0 {
                 self.leaders.sample_latency(&peers);
+            }
+            if tick % ANNOUNCEMENT_TICKS == 0 {
+                self.endpoint.announce_ends();
             }
             if tick % BALANCE_TICKS == 0 || self.is_draining.load(Ordering::Relaxed) {
                 balancer.balance(self.endpoint.id, report, &peers, self.led(), &*self.host);

@@ -166,6 +166,19 @@ impl Endpoint {
         self.outbox.push_notice(address, group, notice);
     }
 
+    /// Sends the ends of the clusters that the running groups have replaced to all known hosts. A
+    /// cluster whose members have no such record would otherwise run forever.
+    pub(crate) fn announce_ends(&self) {
+        let addresses = self.addresses();
+        for (group, route) in &*self.inboxes.read() {
+            let Some(departure) = &route.departure else { continue };
+            for cluster in departure.ended() {
+                let notice = Notice::Departure(departure.for_cluster(cluster));
+                addresses.iter().for_each(|address| self.notify(address, *group, &notice));
+            }
+        }
+    }
+
     pub(crate) fn is_tcp(&self) -> bool {
         self.network.read().as_ref().is_some_and(|network| network.is_tcp())
     }

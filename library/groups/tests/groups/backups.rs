@@ -18,33 +18,58 @@ pub async fn back_up<M: RawStateMachine>(replica: &Replica<M>) -> Option<Vec<u8>
     Some(bytes)
 }
 
-/// Restores a group on the first of its new `hosts`, like `restore --group`. Returns `false` if the
-/// disk is full.
+/// Restores a group on the first of its new `hosts`, like `restore --group`. Returns the new
+/// cluster, unless the disk is full.
 pub fn restore<M: RawStateMachine>(
     cluster: &TestCluster<M>,
     group: u64,
     bytes: &[u8],
-    hosts: [u64; 3],
-) -> bool {
+    hosts: &[u64],
+) -> Option<u64> {
+    stage(cluster, hosts[0], group, bytes, hosts, true)
+}
+
+/// Restores a group on each of its `hosts`, which must be new.
+pub fn restore_on_all<M: RawStateMachine>(
+    cluster: &TestCluster<M>,
+    group: u64,
+    bytes: &[u8],
+    hosts: &[u64],
+) {
+    for id in hosts {
+        stage(cluster, *id, group, bytes, hosts, false).unwrap();
+    }
+}
+
+fn stage<M: RawStateMachine>(
+    cluster: &TestCluster<M>,
+    id: u64,
+    group: u64,
+    bytes: &[u8],
+    hosts: &[u64],
+    replaces: bool,
+) -> Option<u64> {
     let input = || Cursor::new(bytes.to_vec());
     let backup = Backup::verify(input()).unwrap();
-    let restoration = backup.restoration(hosts[0], hosts.map(|id| (id, cluster.address(id))));
-    let restoration = restoration.cluster_id(cluster.random(u64::MAX));
-    let (disk, wall) = cluster.disk_and_clock(hosts[0]);
+    let mut restoration =
+        backup.restoration(id, hosts.iter().map(|id| (*id, cluster.address(*id))));
+    if replaces {
+        restoration = restoration.cluster_id(cluster.random(u64::MAX));
+    }
+    let (disk, wall) = cluster.disk_and_clock(id);
     let env = RecoveryEnv { disk: Arc::new(disk.clone()), wall, random: cluster.random(u64::MAX) };
 
     let restored = Path::new(LOG_DIR).join("restored");
     let staged = restored.join("staged");
-    let data = staged.join("data");
-    if restore_backup_in(&env, &backup, input(), &data, &restoration, None).is_err()
-        || disk.replace_file(&staged.join("replaces"), &backup.cluster().to_le_bytes()).is_err()
-    {
+    let new = restore_backup_in(&env, &backup, input(), &staged.join("data"), &restoration, None);
+    let mark = || disk.replace_file(&staged.join("replaces"), &backup.cluster().to_le_bytes());
+    if new.is_err() || (replaces && mark().is_err()) {
         disk.remove_dir(&staged).unwrap();
-        return false;
+        return None;
     }
     let target = restored.join(group.to_string());
     disk.remove_dir(&target).unwrap();
     disk.rename(&staged, &target).unwrap();
     disk.sync_dir(&restored).unwrap();
-    true
+    new.ok()
 }

@@ -23,7 +23,7 @@ async fn restore_without_two_hosts(cluster: &Cluster) -> Vec<u8> {
 }
 
 async fn restore_and_write(cluster: &Cluster, backup: &[u8]) {
-    assert!(restore(cluster, GROUP, backup, [1, 2, 3]));
+    restore(cluster, GROUP, backup, &[1, 2, 3]).unwrap();
     sleep(40 * SECOND).await;
     cluster.group(GROUP).replica(2).propose("new".into()).await.unwrap();
 }
@@ -66,6 +66,21 @@ async fn old_majority_ends_after_the_restored_group_has_moved() {
         cluster.group(GROUP).replica(2).change_members(change).await.unwrap();
         until(|| cluster.groups(1).list().unwrap().is_empty()).await;
         assert_survives_old_hosts(&cluster, &[2, 3, 6]).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_group_ends_although_it_lists_no_host_of_the_restored_one() {
+    let test = test(1).replicas(5);
+    test.run(async |cluster| {
+        let old = cluster.groups(4).create(GROUP, [4, 5].map(|id| (id, cluster.address(id))));
+        let old = old.unwrap();
+        old.propose("old".into()).await.unwrap();
+        let backup = back_up(&old).await.unwrap();
+        (4..=5).for_each(|id| cluster.crash(id));
+        restore_and_write(&cluster, &backup).await;
+        assert_survives_old_hosts(&cluster, &[1, 2, 3]).await;
     })
     .await;
 }

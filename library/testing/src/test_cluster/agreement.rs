@@ -35,9 +35,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         &self,
         value: impl Fn(&M) -> T + Clone + Send + 'static,
     ) -> T {
-        self.has_random_faults.send_replace(false);
-        self.heal();
-        self.restart_crashed(self.ids());
+        self.end_faults();
         let Ok(mut reads) = timeout(RECOVERY_TIMEOUT, self.read_at_same_index(value)).await else {
             let reasons: Vec<_> = self.members().iter().map(describe).collect();
             panic!("the replicas have not caught up within {RECOVERY_TIMEOUT:?}: {reasons:#?}");

@@ -43,6 +43,14 @@ impl<M: RawStateMachine> TestCluster<M> {
         self.has_random_faults.send_replace(true);
     }
 
+    /// Ends all faults, and restarts the crashed hosts.
+    #[doc(hidden)]
+    pub fn end_faults(&self) {
+        self.has_random_faults.send_replace(false);
+        self.heal();
+        self.restart_crashed(self.ids());
+    }
+
     /// Injects faults whenever they are enabled.
     pub(super) async fn run_faults(&self) -> ! {
         let mut is_enabled = self.has_random_faults.subscribe();
