@@ -25,8 +25,8 @@ pub(super) enum Job {
     Start(Option<Contact>),
     /// Stop the replica, and delete or keep its files.
     Discard(Departure),
-    /// Stop the replica, and start the directory that an operator has restored.
-    Restore,
+    /// Stop the replica, and start what the directory has now, such as a restored group.
+    Reopen,
 }
 
 pub(super) struct Jobs {
@@ -59,7 +59,7 @@ impl Jobs {
         match (&slot.job, &job) {
             _ if slot.attempt.is_some() => {}
             (None, Job::Start(_)) | (Some(Job::Start(None)), Job::Start(_)) => slot.job = Some(job),
-            (None | Some(Job::Start(_)), Job::Discard(_) | Job::Restore) => {
+            (None | Some(Job::Start(_)), Job::Discard(_) | Job::Reopen) => {
                 *slot = Slot { job: Some(job), ..Slot::default() };
             }
             (Some(_), _) => {}
@@ -116,7 +116,7 @@ async fn run<M: RawStateMachine>(
     let outcome = match job {
         Job::Start(invitation) => replicas.resume(group, invitation.as_ref()),
         Job::Discard(departure) => replicas.discard(group, &departure),
-        Job::Restore => replicas.open(group).map(drop),
+        Job::Reopen => replicas.open(group).map(drop),
     };
     replicas.node.versions.lock().record_attempt(group);
     outcome
@@ -136,7 +136,7 @@ async fn close<M: RawStateMachine>(replica: &Replica<M>, job: &Job) {
             Some(End::Deleted) => replica.stop_as(StopReason::Deleted),
             Some(End::Restored) => replica.stop(),
         },
-        Job::Discard(_) | Job::Restore => replica.stop(),
+        Job::Discard(_) | Job::Reopen => replica.stop(),
     };
     // The replica has already logged any failure.
     drop(stopped.await);

@@ -86,7 +86,7 @@ impl<M: RawStateMachine> Manager<M> {
         let Replicas { node, directory, .. } = &*self.replicas;
         node.reserve.refill();
         for group in directory.restored()? {
-            self.jobs.add(group, Job::Restore);
+            self.jobs.add(group, Job::Reopen);
         }
         for group in directory.creations()? {
             if node.leaders.has_leader(group) {
@@ -116,7 +116,9 @@ impl<M: RawStateMachine> Manager<M> {
             Signal::Notice(Notice::Inquiry(asker, address)) => {
                 answer(&self.replicas, group, asker, address)?;
             }
-            Signal::Notice(Notice::Departure(departure)) => self.handle_departure(group, departure),
+            Signal::Notice(Notice::Departure(departure)) => {
+                self.handle_departure(group, departure)?
+            }
             Signal::Notice(Notice::Deletion) => self.replicas.node.reserve.expect_deletion(group),
         }
         Ok(())
@@ -146,17 +148,23 @@ impl<M: RawStateMachine> Manager<M> {
         Ok(())
     }
 
-    fn handle_departure(&mut self, group: u64, departure: Departure) {
-        let own = self.replicas.directory.identity(group).map(|own| own.directory_id);
+    fn handle_departure(&mut self, group: u64, departure: Departure) -> Result<(), Error> {
+        let directory = &self.replicas.directory;
+        let own = directory.identity(group).map(|own| own.directory_id);
         // An empty replica has no cluster, so the departure may be that of an earlier one.
         let is_unwanted = self.replicas.is_empty(group)
             && (departure.is_deletion() || (own.is_some() && departure.directory_id == own))
             && !self.inquiries.was_contacted(self.now, group);
         if self.replicas.is_covered(group, &departure) || is_unwanted {
             self.jobs.add(group, Job::Discard(departure));
+        } else if departure.end == Some(End::Restored) && directory.creation(group)?.is_some() {
+            // The group has started without this replica, which would reject the new members.
+            directory.end_creation(group)?;
+            self.jobs.add(group, Job::Reopen);
         } else {
             self.inquiries.add_referrals(self.now, departure.addresses);
         }
+        Ok(())
     }
 }
 

@@ -84,3 +84,17 @@ async fn old_group_ends_although_it_lists_no_host_of_the_restored_one() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn restore_ends_a_creation_whose_host_has_missed_the_start() {
+    let test = test(1).replicas(5);
+    test.run(async |cluster| {
+        let members = |ids: [u64; 2]| ids.map(|id| (id, cluster.address(id)));
+        let old = cluster.groups(1).create(GROUP, members([1, 2])).unwrap();
+        old.propose("old".into()).await.unwrap();
+        let backup = back_up(&old).await.unwrap();
+        cluster.groups(3).create(GROUP, members([1, 3])).unwrap();
+        restore_and_write(&cluster, &backup).await;
+    })
+    .await;
+}
