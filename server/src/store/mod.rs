@@ -51,6 +51,7 @@ pub(crate) mod tests;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft::Context;
@@ -94,6 +95,10 @@ pub use span::{Edge, one_key, span};
 use staging::Staging;
 use state::State;
 
+/// The interval at which the applier passes the lock to waiting readers. Doing so after each command
+/// would cost a context switch for each.
+const FAIRNESS_INTERVAL: Duration = Duration::from_millis(1);
+
 /// Encodes a command for the log, with this version's cost limits.
 pub fn encode(kind: Kind) -> Bytes {
     encode_for(None, kind)
@@ -113,6 +118,7 @@ pub struct Store {
     pending_restore: Option<PendingRestore>,
     /// The staging area for received snapshots. `None` unless the store is in a directory on disk.
     staging: Option<Arc<Staging>>,
+    unlocked_fairly_at: Instant,
 }
 
 /// A handle for reading the store; cheap to clone.
@@ -147,6 +153,30 @@ impl Shared {
             self.long_scans.record_waiting_write();
             self.state.write()
         })
+    }
+
+    fn execute(
+        &self,
+        state: &mut State,
+        position: LogId,
+        time: u64,
+        command: &Bytes,
+    ) -> Result<PendingResponse, Rejection> {
+        if self.health().failure().is_some() {
+            return Err(Rejection::Corrupt);
+        }
+        let unknown = |reason: String| {
+            let error = StoreError::UnknownCommand { position, reason };
+            self.health().fail(error)
+        };
+        let Command { kind, limits, caller } =
+            Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
+        let kind = kind.ok_or_else(|| unknown("unrecognized type".into()))?;
+        if matches!(&kind, Kind::Txn(request) if check::has_unknown_operation(request)) {
+            return Err(unknown("unrecognized operation in a transaction".into()).into());
+        }
+        permissions::check_permission(state, &caller.unwrap_or_default(), &kind)?;
+        execute::apply(state, &self.disk, time, kind, Budget::new(limits))
     }
 
     fn health(&self) -> &Health {
@@ -253,6 +283,7 @@ impl Store {
             reader: Reader { shared },
             pending_restore: None,
             staging: None,
+            unlocked_fairly_at: Instant::now(),
         })
     }
 
@@ -277,23 +308,15 @@ impl Store {
             self.pending_restore.is_none(),
             "a restored snapshot must be committed before commands are applied"
         );
-        let shared = self.shared();
+        let shared = &self.reader.shared;
         let mut state = shared.write();
-        if shared.health().failure().is_some() {
-            return Err(Rejection::Corrupt);
+        let response = shared.execute(&mut state, position, time, command);
+        // The next command would take the lock before a reader that has been woken.
+        if self.unlocked_fairly_at.elapsed() >= FAIRNESS_INTERVAL {
+            self.unlocked_fairly_at = Instant::now();
+            RwLockWriteGuard::unlock_fair(state);
         }
-        let unknown = |reason: String| {
-            let error = StoreError::UnknownCommand { position, reason };
-            shared.health().fail(error)
-        };
-        let Command { kind, limits, caller } =
-            Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
-        let kind = kind.ok_or_else(|| unknown("unrecognized type".into()))?;
-        if matches!(&kind, Kind::Txn(request) if check::has_unknown_operation(request)) {
-            return Err(unknown("unrecognized operation in a transaction".into()).into());
-        }
-        permissions::check_permission(&state, &caller.unwrap_or_default(), &kind)?;
-        execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
+        response
     }
 
     /// Makes all committed records durable and removes compacted ones.

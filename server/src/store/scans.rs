@@ -8,7 +8,7 @@ use std::time::Instant;
 use littleraft_api::etcdserverpb::range_request::SortTarget;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{RangeRequest, TxnRequest};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{FairMutex, FairMutexGuard};
 
 use super::check::ignore_value_keys;
 use super::checkpoint::NEVER_COMPACTED;
@@ -28,7 +28,7 @@ const SEARCH_KEYS: u64 = 4;
 #[derive(Default)]
 pub struct LongScans {
     /// Held by the running scan. The value is the earliest time at which the next scan may start.
-    pub(super) not_before: Mutex<Option<Instant>>,
+    pub(super) not_before: FairMutex<Option<Instant>>,
     write_has_waited: AtomicBool,
 }
 
@@ -56,7 +56,7 @@ impl LongScans {
 /// duration.
 pub struct ScanPermit<'a> {
     write_has_waited: &'a AtomicBool,
-    not_before: MutexGuard<'a, Option<Instant>>,
+    not_before: FairMutexGuard<'a, Option<Instant>>,
     started_at: Instant,
 }
 
