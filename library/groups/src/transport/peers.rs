@@ -65,6 +65,8 @@ struct Peer {
     id: u64,
     /// The last heartbeat, and the time of its arrival.
     heartbeat: Option<(HostHeartbeat, Instant)>,
+    /// The process before the last restart.
+    former_process: Option<u64>,
     round_trip: Duration,
     silent_ticks: u32,
     unused_ticks: u32,
@@ -108,8 +110,14 @@ impl Peers {
     ) -> Vec<Failure> {
         let mut failures = Vec::new();
         for (address, peer) in self.0.iter_mut().filter(|(_, peer)| peer.id == heartbeat.host) {
+            // The process of a replaced host may return, and each switch would cause elections.
+            if peer.former_process == Some(heartbeat.process) && !peer.is_down {
+                continue;
+            }
             let previous = peer.heartbeat.replace((heartbeat.clone(), now));
-            if previous.is_some_and(|(previous, _)| previous.process != heartbeat.process) {
+            let previous = previous.map(|(previous, _)| previous.process);
+            if previous.is_some_and(|process| process != heartbeat.process) {
+                peer.former_process = previous;
                 failures.extend(peer.fail(address, "the host has restarted"));
             }
             if peer.is_down {
@@ -268,6 +276,18 @@ mod tests {
         assert!(peers.handle_heartbeat(Instant::ZERO, restarted.clone())[0].has_crashed);
         assert_eq!(peers.handle_heartbeat(Instant::ZERO, restarted), []);
         assert!(reports(&mut peers, 5).is_empty());
+    }
+
+    #[test]
+    fn former_process_counts_only_once_its_successor_is_down() {
+        let mut peers = with_peer(Duration::ZERO);
+        let mut receive = |process| {
+            peers.handle_heartbeat(Instant::ZERO, HostHeartbeat { process, ..HEARTBEAT }).len()
+        };
+        assert_eq!([2, 1, 2, 1].map(&mut receive), [1, 0, 0, 0]);
+        assert_eq!(reports(&mut peers, 7), [7]);
+        peers.handle_heartbeat(Instant::ZERO, HEARTBEAT);
+        assert!(peers.statuses()[&2].is_up);
     }
 
     #[test]
