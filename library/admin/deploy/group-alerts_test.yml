@@ -23,6 +23,12 @@ tests:
       - {series: 'little_raft_fsync_duration_seconds_bucket{job="b", instance="bad", le="+Inf"}', values: 0+9x60}
       - {series: 'little_raft_proposals_total{job="b", instance="bad", outcome="succeeded"}', values: 0+9x60}
       - {series: 'little_raft_proposals_total{job="b", instance="bad", outcome="failed"}', values: 0+1x60}
+      - {series: 'little_raft_groups_without_role{job="b", instance="bad"}', values: 1x60}
+      - {series: 'little_raft_certificate_expiry_timestamp_seconds{job="b", instance="bad"}', values: 86400x60}
+      - {series: 'little_raft_groups_open{job="c", instance="repaired"}', values: 9x60}
+      - {series: 'little_raft_last_repair_timestamp_seconds{job="c", instance="repaired"}', values: 0x9 600x50}
+      - {series: 'little_raft_groups_open{job="d", instance="down"}', values: 9x9}
+      - {series: 'up{job="d", instance="down"}', values: 1x9 0x50}
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 1h
@@ -35,3 +41,7 @@ tests:
           - {labels: '{alertname="LittleRaftGroupsRepairing", job="b"}', value: 1}
           - {labels: '{alertname="LittleRaftHostSlowDisk", job="b"}', value: 1}
           - {labels: '{alertname="LittleRaftHostFailedProposals", job="b"}', value: 1}
+          - {labels: '{alertname="LittleRaftGroupsWithoutRole", job="b"}', value: 1}
+          - {labels: '{alertname="LittleRaftHostCertificateExpiring", job="b"}', value: 1}
+          - {labels: '{alertname="LittleRaftGroupsRepairing", job="c"}', value: 1}
+          - {labels: '{alertname="LittleRaftHostDown", job="d"}', value: 1}

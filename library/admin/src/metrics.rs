@@ -50,11 +50,7 @@ const GAUGES: &[(&str, &str, fn(&Status) -> f64)] = &[
     (
         "last_repair_timestamp_seconds",
         "Unix time at which the last repair started, or 0.",
-        |status| {
-            let repair = status.repair.as_ref();
-            let time = repair.and_then(|repair| repair.started_at.duration_since(UNIX_EPOCH).ok());
-            time.unwrap_or_default().as_secs() as f64
-        },
+        |status| last_repair_seconds(status) as f64,
     ),
 ];
 
@@ -71,6 +67,12 @@ pub fn register_metrics<M: RawStateMachine>(
     registry.register(Box::new(StatusMetrics::new(builder.weak_replica())?))?;
     let events = EventMetrics::register(registry)?;
     Ok(builder.observer(move |event| events.observe(event)))
+}
+
+pub(crate) fn last_repair_seconds(status: &Status) -> u64 {
+    let repair = status.repair.as_ref();
+    let time = repair.and_then(|repair| repair.started_at.duration_since(UNIX_EPOCH).ok());
+    time.unwrap_or_default().as_secs()
 }
 
 pub(crate) fn is_repairing(status: &Status) -> bool {

@@ -49,12 +49,6 @@ pub(super) enum GroupState {
     Running(Box<Status>),
 }
 
-impl GroupState {
-    pub fn is_running_and(&self, condition: impl FnOnce(&Status) -> bool) -> bool {
-        matches!(self, Self::Running(status) if condition(status))
-    }
-}
-
 impl<M: RawStateMachine> Host<M> {
     pub fn new(groups: Groups<M>) -> Arc<Self> {
         let starting = Mutex::new(Some(STARTING.into()));

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use littleraft::raw::RawStateMachine;
 
 use littleraft::status::{RequestCounts, State, Status};
+use littleraft_dashboard::diagnosis::has_role;
 use littleraft_groups::HostStatus;
 use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
@@ -13,7 +14,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntCounterVec, IntGauge, Registry, Result};
 
 use super::host::{GroupState, Host};
-use crate::metrics::{EventMetrics, is_repairing, options, proposal_counters};
+use crate::metrics::{EventMetrics, is_repairing, last_repair_seconds, options, proposal_counters};
 
 /// The name, the description and the value of each gauge.
 const GAUGES: &[(&str, &str, fn(&Sample) -> usize)] = &[
@@ -34,6 +35,16 @@ const GAUGES: &[(&str, &str, fn(&Sample) -> usize)] = &[
     ("groups_repairing", "Groups in which a repair is running.", |sample| {
         sample.count(is_repairing)
     }),
+    (
+        "last_repair_timestamp_seconds",
+        "Unix time at which the last repair started, or 0.",
+        |sample| sample.running().map(last_repair_seconds).max().unwrap_or(0) as usize,
+    ),
+    (
+        "groups_without_role",
+        "Groups in which this host is neither a voter nor a read replica.",
+        |sample| sample.count(|status| !has_role(status)),
+    ),
     ("groups_apply_paused", "Groups in which applying fails.", |sample| {
         sample.count(|status| status.apply_error.is_some())
     }),
@@ -94,7 +105,14 @@ impl Sample {
 
     /// Counts the running groups that satisfy `condition`.
     fn count(&self, condition: fn(&Status) -> bool) -> usize {
-        self.groups.iter().filter(|group| group.is_running_and(condition)).count()
+        self.running().filter(|status| condition(status)).count()
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Status> {
+        self.groups.iter().filter_map(|group| match group {
+            GroupState::Running(status) => Some(&**status),
+            _ => None,
+        })
     }
 }
 

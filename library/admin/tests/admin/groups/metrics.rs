@@ -51,7 +51,9 @@ fn alerts_use_metrics_that_exist() {
     let metrics = Host::start(&hosts, 1).client().get("/metrics").text();
     let words =
         include_str!("../../../deploy/group-alerts.yml").split([' ', '(', ')', '[', '{', '\n']);
-    let names: Vec<_> = words.filter(|word| word.starts_with("little_raft_")).collect();
+    // Only a host with certificates has their metric.
+    let is_name = |word: &&str| word.starts_with("little_raft_") && !word.contains("certificate");
+    let names: Vec<_> = words.filter(is_name).collect();
     assert!(names.len() > 10 && names.iter().all(|name| metrics.contains(name)), "{names:?}");
 }
 
