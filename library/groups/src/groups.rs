@@ -39,7 +39,7 @@ use crate::versions::Versions;
 ///
 /// | Topic | In a group |
 /// |---|---|
-/// | Timeouts | The heartbeat interval is 1 s, and the election timeout is 3 s. Hosts watch each other, so they detect a failed host in under a second. |
+/// | Timeouts | The heartbeat interval is 1 s, and the election timeout is 3 s. Hosts watch each other, so they detect a failed or paused host in under a second, whatever these timeouts are. |
 /// | Status | Fields that are documented as updated once per second can be 10 s old. |
 /// | Leaders | They are spread evenly, and leave a host that has a slow disk or network, or that other members cannot reach. Set a priority to keep a leader in place. |
 /// | Resources | Groups share threads, memory and snapshot transfers, as `Options` describes. Observers must therefore not block, but `apply` may. A new group needs about 420 KiB of disk space, and 16 file descriptors. |

@@ -52,7 +52,7 @@
 //!   under load.
 //! - A host needs 256 file descriptors, 16 per group, and one more for each 4 MiB of a log beyond
 //!   about 32 MiB. It rejects a group whose first 16 would exceed the hard limit (`ulimit -Hn`).
-//! - If only one group's leader fails, the failover can take the full election timeout of 3 s.
+//! - If only one group's leader fails, the failover takes 3 to 6 s, so requests can time out.
 //! - A slow `apply` does not make a host give up its leaders.
 //! - Each log line has a `group` span. Each group logs its own elections, so a failed host causes
 //!   many lines.
