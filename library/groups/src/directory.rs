@@ -162,7 +162,7 @@ impl Directory {
         written.map_err(|error| Error::file("write", &path, error))
     }
 
-    /// A crash may undo this, after which the creation is repeated without any effect.
+    /// A crash may undo this, which is as harmless as a repeated call of `create`.
     pub(crate) fn end_creation(&self, group: u64) -> Result<(), Error> {
         let path = self.path("creating", group);
         let remove = |path: &PathBuf| match self.disk.remove(path) {

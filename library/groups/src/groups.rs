@@ -276,8 +276,8 @@ impl<M: RawStateMachine> Groups<M> {
         self.node().leaders.has_leader(group) || self.node().endpoint.is_absent(group)
     }
 
-    /// Returns the time since the start or the last failed attempt to reach this host, unless a group
-    /// that does not run here has reached it.
+    /// Returns the time since the start or the last failed attempt to reach this host, or `None` once
+    /// a group that does not run here has reached it.
     #[doc(hidden)]
     pub fn silence(&self) -> Option<Duration> {
         self.node().endpoint.silence()

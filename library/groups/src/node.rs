@@ -39,7 +39,7 @@ pub(crate) struct Node<M: RawStateMachine> {
     /// The outcome of the last start of each group.
     replicas: RwLock<BTreeMap<u64, Result<Replica<M>, Error>>>,
     pub(crate) versions: Mutex<Versions>,
-    /// Whether `finish_upgrade` has found all hosts upgraded.
+    /// Whether `finish_upgrade` has succeeded.
     pub(crate) is_upgraded: AtomicBool,
     pub(crate) is_draining: AtomicBool,
     pub(crate) admin_port: Mutex<Option<u16>>,

@@ -290,9 +290,11 @@ impl<M: RawStateMachine> Replicas<M> {
     fn launch_new(&self, group: u64, link: Link, members: Members) -> Result<Replica<M>, Error> {
         self.record_creation(group, &members)?;
         let started = self.launch(group, link, Some(members));
-        if started.is_err() && !self.directory.contains(group)? {
-            self.node.forget(group);
+        if started.is_err() {
             self.directory.end_creation(group)?;
+            if !self.directory.contains(group)? {
+                self.node.forget(group);
+            }
         }
         started
     }

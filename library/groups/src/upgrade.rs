@@ -24,11 +24,12 @@ pub(crate) async fn finish_upgrade<M: RawStateMachine>(
 ) -> Result<(), Error> {
     let Replicas { node, directory, .. } = &*replicas;
     check_hosts(node)?;
-    if !node.is_upgraded.swap(true, Ordering::Relaxed) {
-        node.spawn(finish_later_groups(node.clone()))?;
-    }
     let groups = directory.groups()?;
     finish_groups(&replicas, &groups).await?;
+    // Only now has this host lost its rollback. One without groups may know no other host.
+    if !groups.is_empty() && !node.is_upgraded.swap(true, Ordering::Relaxed) {
+        node.spawn(finish_later_groups(node.clone()))?;
+    }
     // The groups that were created in the meantime have taken the old version of the others.
     let mut newer = directory.groups()?;
     newer.retain(|group| groups.binary_search(group).is_err());

@@ -49,7 +49,10 @@ impl Versions {
             let members = statuses.iter().filter(|status| is_member(status) && counts(status));
             members.map(|own| Binary::required_by(own.stored_membership())).reduce(Binary::min)
         };
-        let is_starting = |own: &Status| own.joining.is_none() && own.stopped.is_none();
+        // A restored replica shows its version only once its cluster exists.
+        let is_restored = |own: &Status| own.cluster_id.is_some() && own.repair.is_none();
+        let is_starting =
+            |own: &Status| own.stopped.is_none() && (own.joining.is_none() || is_restored(own));
         let is_empty = self.unopened.is_empty() && !statuses.iter().any(is_starting);
         // A new member passes through the old memberships while it catches up.
         lowest_of(|status| status.is_voter)

@@ -31,7 +31,7 @@ struct Survey {
     /// The endpoints of those hosts.
     endpoints: Vec<String>,
     groups: BTreeMap<u64, Group>,
-    /// Only a survey for a backup has all of them.
+    /// Complete only with the route [`WITH_DELETED`].
     deleted: BTreeSet<u64>,
     /// Why each other host has not responded.
     errors: Vec<String>,
@@ -67,12 +67,15 @@ pub(super) async fn back_up(probed: Probed, dir: &Path, output: Output) -> Resul
     let mut placement = Placement::default();
     let mut failed = survey.save_groups(survey.groups.keys().copied(), dir, &mut placement).await;
     // Such a host may have a group that no other host knows.
-    let silent_hosts = survey.errors.clone();
-    // A group may have moved, or may have been deleted.
+    let mut silent_hosts = survey.errors.clone();
+    // A group may have started, moved or been deleted since.
     if !failed.is_empty()
         && let Ok(again) = survey.repeat().await
     {
         survey = again;
+        silent_hosts.extend(survey.errors.iter().cloned());
+        silent_hosts.sort();
+        silent_hosts.dedup();
         let remaining = failed.into_keys().filter(|id| !survey.deleted.contains(id));
         failed = survey.save_groups(remaining, dir, &mut placement).await;
     }
@@ -196,6 +199,9 @@ impl Survey {
         for id in ids {
             let save = async {
                 let client = self.probe(id).await?.into_client()?;
+                if self.groups[&id].report.hosts.is_empty() {
+                    return Err(Error::GroupNotRunning(id, vec!["its members are unknown".into()]));
+                }
                 backup::save_file(&client, &dir.join(file_name(id))).await
             };
             match save.await {

@@ -70,7 +70,8 @@ impl Placement {
     pub(super) fn members(&self, group: u64, listed: &[(u64, String)]) -> Members {
         let [voters, learners, witnesses] = [&self.voters, &self.learners, &self.witnesses]
             .map(|hosts| hosts.get(&group).cloned().unwrap_or_default());
-        let has_voters = voters.iter().all(|voter| listed.iter().any(|(id, _)| id == voter));
+        let has_voters = !voters.is_empty()
+            && voters.iter().all(|voter| listed.iter().any(|(id, _)| id == voter));
         let is_member = |id: &u64| match has_voters {
             _ if witnesses.contains(id) => true,
             true => voters.contains(id) || learners.contains(id),

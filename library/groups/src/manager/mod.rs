@@ -153,6 +153,7 @@ impl<M: RawStateMachine> Manager<M> {
         let own = directory.identity(group).map(|own| own.directory_id);
         // An empty replica has no cluster, so the departure may be that of an earlier one.
         let is_unwanted = self.replicas.is_empty(group)
+            && !self.replicas.is_awaited(group)
             && (departure.is_deletion() || (own.is_some() && departure.directory_id == own))
             && !self.inquiries.was_contacted(self.now, group);
         if self.replicas.is_covered(group, &departure) || is_unwanted {

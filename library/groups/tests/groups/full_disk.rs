@@ -1,6 +1,7 @@
 //! The removal of a group frees a full disk.
 
 use littleraft::membership::MemberChange;
+use littleraft_test_support::seeds;
 use tokio::time::sleep;
 
 use crate::common::{Cluster, SECOND, app, await_hosts, test};
@@ -58,6 +59,33 @@ async fn deletion_names_the_disks_whose_reserve_is_not_enough() {
         cluster.heal();
         cluster.groups(1).delete(0).await.unwrap();
         await_hosts(&cluster, 0, &[]).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_that_has_outgrown_its_disks_is_deleted_while_its_writes_continue() {
+    let test = test(2).production_retention().seeds(seeds(2));
+    test.run(async |cluster| {
+        for (disk, _) in [1, 2, 3].map(|id| cluster.disk_and_clock(id)) {
+            disk.report_free_space();
+            disk.set_free_space(Some((1 << 20) + cluster.random(1 << 20)));
+        }
+        let tenant = cluster.group(1).replica(1);
+        let write = async {
+            while tenant.status().stopped.is_none() {
+                drop(tenant.propose("x".repeat(60_000)).await);
+                sleep(SECOND / 10).await;
+            }
+        };
+        let delete = async {
+            sleep(60 * SECOND).await;
+            assert!(tenant.propose("x".repeat(60_000)).await.is_err());
+            cluster.groups(1).delete(1).await.unwrap();
+        };
+        tokio::join!(write, delete);
+        await_hosts(&cluster, 1, &[]).await;
+        cluster.replica(2).propose("x".repeat(200_000)).await.unwrap();
     })
     .await;
 }

@@ -143,6 +143,20 @@ async fn rejected_creation_leaves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn creation_that_has_failed_on_a_full_disk_is_not_repeated() {
+    let test = test(1);
+    test.run(async |cluster| {
+        cluster.disk_and_clock(1).0.set_free_space(Some(100));
+        cluster.groups(1).create(7, members(&cluster)).unwrap_err();
+        cluster.heal();
+        cluster.restart(1).unwrap();
+        sleep(10 * SECOND).await;
+        assert_eq!(cluster.groups(2).list().unwrap(), [0]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_start_is_repeated_with_a_backoff() {
     static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
     let app = App::groups(1, |group, builder, _| {

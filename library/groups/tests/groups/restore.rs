@@ -4,7 +4,7 @@ use littleraft::membership::MemberChange;
 use tokio::time::sleep;
 
 use crate::backups::{back_up, restore};
-use crate::common::{Cluster, SECOND, app, await_hosts, test, until};
+use crate::common::{Cluster, SECOND, app, await_hosts, members, test, until};
 
 const GROUP: u64 = 7;
 
@@ -95,6 +95,22 @@ async fn restore_ends_a_creation_whose_host_has_missed_the_start() {
         let backup = back_up(&old).await.unwrap();
         cluster.groups(3).create(GROUP, members([1, 3])).unwrap();
         restore_and_write(&cluster, &backup).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletion_before_a_restore_does_not_discard_a_replica_that_awaits_its_addition() {
+    let test = test(1).replicas(4);
+    test.run(async |cluster| {
+        let old = cluster.groups(1).create(GROUP, members(&cluster)).unwrap();
+        let backup = back_up(&old).await.unwrap();
+        cluster.groups(1).delete(GROUP).await.unwrap();
+        await_hosts(&cluster, GROUP, &[]).await;
+        restore_and_write(&cluster, &backup).await;
+        let awaited = cluster.groups(4).open(GROUP).unwrap();
+        sleep(30 * SECOND).await;
+        assert_eq!(awaited.status().stopped, None);
     })
     .await;
 }

@@ -289,36 +289,6 @@ fn member_needs_a_host_and_a_port() {
 }
 
 #[test]
-fn group_that_has_outgrown_its_disks_can_be_deleted() {
-    let hosts = Hosts::new(3);
-    let all = [1, 2, 3].map(|id| {
-        let options = hosts.options(id);
-        let disk = Arc::new(FaultyDisk::limited(options.dir.clone(), 10 << 20));
-        let start = |_, builder: littleraft::Builder<Journal>| builder.start(Journal::default);
-        Groups::start_with_disk(options, Some(disk), start).unwrap()
-    });
-    for group in 0..2 {
-        all[0].create(group, hosts.members.clone()).unwrap();
-    }
-    let tenant = all[0].get(1).unwrap();
-    // The writes continue during the deletion.
-    let writer = std::thread::spawn(move || {
-        while tenant.status().stopped.is_none() {
-            drop(tenant.propose("x".repeat(60_000)).wait());
-        }
-    });
-    let is_full = |host: &Groups<_>| host.get(1).is_ok_and(|own| own.status().is_disk_full);
-    until("full disks", || all.iter().all(is_full) && all[0].route(1).is_none());
-    eventually(|| all[0].delete(1).wait());
-    writer.join().unwrap();
-    until("the removal", || all.iter().all(|host| host.list().unwrap() == [0]));
-    write(&all[1], 0, &"x".repeat(500_000));
-    for groups in all {
-        groups.stop().wait().unwrap();
-    }
-}
-
-#[test]
 fn directory_of_another_host_or_program_is_rejected() {
     let hosts = Hosts::new(1);
     let options = hosts.options(1);

@@ -8,6 +8,7 @@ use littleraft_testing::App;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use crate::backups::{back_up, restore_on_all};
 use crate::common::{Cluster, SECOND, app, members, test, write_all};
 
 const GROUPS: u64 = 3;
@@ -32,10 +33,13 @@ impl StateMachine for Next {
     }
 }
 
+fn next_app() -> App<Next> {
+    App::groups(GROUPS, |_, builder, _| builder.start(Next::default))
+}
+
 async fn upgrade(cluster: &Cluster, id: u64) -> Groups<Next> {
     cluster.groups(id).stop().await.unwrap();
-    let app = App::groups(GROUPS, |_, builder, _| builder.start(Next::default));
-    let groups = cluster.start_groups(id, &app).unwrap();
+    let groups = cluster.start_groups(id, &next_app()).unwrap();
     for group in 0..GROUPS {
         groups.get(group).unwrap().read(|_| ()).await.unwrap();
     }
@@ -130,6 +134,36 @@ async fn finished_upgrade_covers_the_groups_that_are_created_meanwhile_or_later(
         for group in 10..=20 {
             assert_eq!(propose(&hosts[1], group).await, Ok(1), "group {group}");
         }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_call_does_not_finish_the_upgrade_later() {
+    let test = test(GROUPS);
+    test.run(async |cluster| {
+        // A host that has just started knows no others.
+        let first = cluster.start_groups(1, &next_app()).unwrap();
+        assert!(matches!(first.finish_upgrade().await, Err(Error::Upgrade { .. })));
+        let _others = [upgrade(&cluster, 2).await, upgrade(&cluster, 3).await];
+        sleep(20 * SECOND).await;
+        assert!(matches!(propose(&first, 0).await, Err(ProposeError::TooNew { .. })));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_that_is_created_during_a_restore_takes_the_version_of_the_backup() {
+    let test = test(1);
+    test.run(async |cluster| {
+        let backup = back_up(&cluster.replica(1)).await.unwrap();
+        (1..=3).for_each(|id| cluster.wipe(id));
+        restore_on_all(&cluster, 0, &backup, &[1, 2, 3]);
+        let hosts = [1, 2, 3].map(|id| cluster.start_groups(id, &next_app()).unwrap());
+        sleep(SECOND).await;
+        let replica = hosts[0].create(7, members(&cluster)).unwrap();
+        replica.started().await.unwrap();
+        assert!(matches!(propose(&hosts[0], 7).await, Err(ProposeError::TooNew { .. })));
     })
     .await;
 }

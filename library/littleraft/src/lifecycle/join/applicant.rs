@@ -35,9 +35,11 @@ pub(crate) enum DiskContents {
 
 impl Applicant {
     /// Returns the newest binary that a cluster may require if this replica is an initial member.
-    /// Until that is known, the replica is not ready for a bootstrap.
+    /// Until that is known, the replica is not ready for a bootstrap, unless it has been restored.
     pub(super) fn binary(&self) -> Option<Binary> {
-        Some((self.binary_limit)()?.min(Binary { version: self.version, ..Binary::NEWEST }))
+        let own = Binary { version: self.version, ..Binary::NEWEST };
+        let is_restored = matches!(self.data, DiskContents::Restored(_));
+        (self.binary_limit)().map(|limit| limit.min(own)).or(is_restored.then_some(own))
     }
 
     /// Returns the id of the only cluster that this replica may enter, or `None` if it may enter

@@ -56,6 +56,7 @@ struct State {
     failure: Option<(u64, Failure)>,
     has_lost_power: bool,
     capacity: Option<u64>,
+    reports_free_space: bool,
     /// One in this many reads fails.
     failing_reads: Option<u64>,
     reads: u64,
@@ -219,6 +220,11 @@ impl SimDisk {
         let mut state = self.state();
         let used = state.used();
         state.capacity = extra_bytes.map(|extra_bytes| used + extra_bytes);
+    }
+
+    /// Makes the disk report its free space while that is limited, so that logs leave some.
+    pub fn report_free_space(&self) {
+        self.state().reports_free_space = true;
     }
 
     /// Sets the duration of each sync, in real time. Use this only for replicas that run on real

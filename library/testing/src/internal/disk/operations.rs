@@ -113,6 +113,12 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        let state = self.state();
+        let capacity = state.capacity.filter(|_| state.reports_free_space)?;
+        Some(capacity.saturating_sub(state.used()))
+    }
+
     fn device(&self, path: &Path) -> io::Result<Option<u64>> {
         let state = self.state();
         if state.is_mounted && path == Path::new(LOG_DIR) {
