@@ -66,10 +66,11 @@ async fn deletion_names_the_disks_whose_reserve_is_not_enough() {
 #[tokio::test(start_paused = true)]
 async fn group_that_has_outgrown_its_disks_is_deleted_while_its_writes_continue() {
     let test = test(2).production_retention().seeds(seeds(2));
+    let mut is_filled = false;
     test.run(async |cluster| {
         for (disk, _) in [1, 2, 3].map(|id| cluster.disk_and_clock(id)) {
             disk.report_free_space();
-            disk.set_free_space(Some((1 << 20) + cluster.random(1 << 20)));
+            disk.set_free_space(Some((3 << 20) + cluster.random(1 << 20)));
         }
         let tenant = cluster.group(1).replica(1);
         let write = async {
@@ -81,6 +82,9 @@ async fn group_that_has_outgrown_its_disks_is_deleted_while_its_writes_continue(
         let delete = async {
             sleep(60 * SECOND).await;
             assert!(tenant.propose("x".repeat(60_000)).await.is_err());
+            // Another program may take the space that the log has left for a snapshot.
+            is_filled = !is_filled;
+            (1..=3).filter(|_| is_filled).for_each(|id| cluster.fill_disk(id));
             cluster.groups(1).delete(1).await.unwrap();
         };
         tokio::join!(write, delete);

@@ -8,7 +8,7 @@ use littleraft_testing::App;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::backups::{back_up, restore_on_all};
+use crate::backups::{back_up, restore, restore_on_all};
 use crate::common::{Cluster, SECOND, app, members, test, write_all};
 
 const GROUPS: u64 = 3;
@@ -164,6 +164,20 @@ async fn group_that_is_created_during_a_restore_takes_the_version_of_the_backup(
         let replica = hosts[0].create(7, members(&cluster)).unwrap();
         replica.started().await.unwrap();
         assert!(matches!(propose(&hosts[0], 7).await, Err(ProposeError::TooNew { .. })));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgraded_host_raises_a_group_that_arrives_with_the_old_version() {
+    let test = test(GROUPS);
+    test.run(async |cluster| {
+        let backup = back_up(&cluster.replica(1)).await.unwrap();
+        let [first, ..] = upgrade_all(&cluster).await;
+        first.finish_upgrade().await.unwrap();
+        restore(&cluster, 0, &backup, &[1, 2, 3]).unwrap();
+        sleep(30 * SECOND).await;
+        assert_eq!(propose(&first, 0).await, Ok(1));
     })
     .await;
 }
