@@ -56,11 +56,10 @@ impl HostJournal {
             Journal::create(disk.clone(), &dir, host.random(), trim_bytes)
                 .map_err(|error| Error::log("create", &dir, error))
         };
-        let journal = match logs(&directory).map(resume) {
-            Ok(Ok(Some(resumed))) => Ok(resumed),
-            // The replay reports any cause that persists.
-            _ => replace(),
-        };
+        let resumed = logs(&directory)
+            .and_then(|logs| resume(logs).map_err(|error| Error::log("resume", &dir, error)))
+            .inspect_err(|error| tracing::warn!("{error}; replaying it instead"));
+        let journal = resumed.ok().flatten().map_or_else(replace, Ok);
         let running = journal
             .and_then(|journal| run(&host, journal))
             .inspect_err(|error| tracing::warn!("{error}; each group syncs its own log"));
@@ -102,7 +101,7 @@ impl HostJournal {
             None => {
                 let _replaying = self.replaying.lock();
                 replay(&self.directory, self.logs, &*self.host)?;
-                open().and_then(|log| log.map_or(Ok(()), MarkedLog::give_up))
+                open().and_then(|log| log.map_or(Ok(()), MarkedLog::mark_lost))
             }
         };
         released.map_err(|error| Error::log("complete", dir, error))

@@ -296,7 +296,7 @@ impl Journal {
 
     /// Returns whether this process has kept the copies with this number. It has not if their
     /// directory was missing after a crash.
-    fn has_served(&self, number: u64) -> bool {
+    fn has_copies_of(&self, number: u64) -> bool {
         let state = self.state.lock();
         state.numbers.contains(&number) || state.resumed.contains(&number)
     }

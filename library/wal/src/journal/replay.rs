@@ -146,7 +146,7 @@ impl<'a> MarkedLog<'a> {
     /// # Errors
     ///
     /// Fails on an I/O error, after which the call can be repeated.
-    pub fn give_up(self) -> Result<(), Error> {
+    pub fn mark_lost(self) -> Result<(), Error> {
         self.release(None)
     }
 
@@ -155,7 +155,7 @@ impl<'a> MarkedLog<'a> {
     pub(super) fn release(mut self, running: Option<&Journal>) -> Result<(), Error> {
         let mark = match (self.manifest.mark(), running) {
             (Some(mark), Some(journal))
-                if mark.journal == journal.id && !journal.has_served(mark.log) =>
+                if mark.journal == journal.id && !journal.has_copies_of(mark.log) =>
             {
                 // A replay of this journal must not remove the mark either.
                 Some(Mark { journal: !mark.journal, is_lost: true, ..mark })
