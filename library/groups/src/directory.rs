@@ -6,7 +6,7 @@
 //! journal               the newest batches of the busy groups, until the host has stopped
 //! groups/7/data         the data directory of group 7
 //! groups/7/data.member  its member file
-//! creating/7            its initial members in CBOR, from `create` until it has a leader
+//! creating              the initial members of the groups that have not started, in CBOR
 //! removed/3             the last `Departure` of group 3 from this host, in CBOR; empty in 0.3.0
 //! reserve/0             one of the files that occupy the reserved space
 //! trash/3               the files of group 3, while they are being deleted
@@ -17,8 +17,9 @@
 //! kept/journal/1        the first journal that was corrupt
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ use crate::error::Error;
 use crate::misplaced::{check_no_restore_nearby, check_volume};
 
 const FILE_BYTES_MAX: usize = 1 << 20;
-const DELETED_BYTES_MAX: usize = 1 << 30;
+const LIST_BYTES_MAX: usize = 1 << 30;
 
 /// The id and the address of each initial member.
 pub(crate) type Members = Vec<(u64, String)>;
@@ -55,8 +56,7 @@ impl Directory {
     pub fn open(disk: Arc<dyn Disk>, root: &Path) -> Result<(Self, Box<dyn DiskLock>), Error> {
         check_volume(&*disk, root)?;
         check_no_restore_nearby(&*disk, root)?;
-        for dir in ["groups", "creating", "removed", "reserve", "trash", "restored"]
-            .map(|name| root.join(name))
+        for dir in ["groups", "removed", "reserve", "trash", "restored"].map(|name| root.join(name))
         {
             disk.create_dir(&dir).map_err(|error| Error::file("create", &dir, error))?;
         }
@@ -141,35 +141,24 @@ impl Directory {
         }
     }
 
-    /// Returns the groups whose creation has not been completed, even if its record is unfinished.
-    pub(crate) fn creations(&self) -> Result<Vec<u64>, Error> {
-        let names = self.names("creating")?;
-        Ok(names.iter().filter_map(|name| name.trim_end_matches(".tmp").parse().ok()).collect())
+    /// Returns the stored creations. A corrupt file counts as empty.
+    pub(crate) fn creations(&self) -> Result<BTreeMap<u64, Members>, Error> {
+        let path = self.root.join("creating");
+        let bytes = read_if_present(&*self.disk, &path, LIST_BYTES_MAX)?.unwrap_or_default();
+        Ok(minicbor::decode(&bytes).unwrap_or_default())
     }
 
-    /// Returns the initial members of such a group.
-    pub(crate) fn creation(&self, group: u64) -> Result<Option<Members>, Error> {
-        let bytes = self.read(&self.path("creating", group))?;
-        Ok(bytes.and_then(|bytes| minicbor::decode(&bytes).ok()))
-    }
-
-    pub(crate) fn begin_creation(&self, group: u64, members: &Members) -> Result<(), Error> {
-        if self.creation(group)?.as_ref() == Some(members) {
-            return Ok(());
-        }
-        let path = self.path("creating", group);
-        let written = self.disk.replace_file(&path, &to_cbor(members));
-        written.map_err(|error| Error::file("write", &path, error))
-    }
-
-    /// A crash may undo this, which is as harmless as a repeated call of `create`.
-    pub(crate) fn end_creation(&self, group: u64) -> Result<(), Error> {
-        let path = self.path("creating", group);
-        let remove = |path: &PathBuf| match self.disk.remove(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(|error| Error::file("delete", path, error)),
+    pub(crate) fn store_creations(&self, all: &BTreeMap<u64, Members>) -> Result<(), Error> {
+        let path = self.root.join("creating");
+        let stored = if !all.is_empty() {
+            self.disk.replace_file(&path, &to_cbor(all))
+        } else if self.exists(&path)? {
+            // This needs no space.
+            self.disk.remove(&path).and_then(|()| self.disk.sync_dir(&self.root))
+        } else {
+            Ok(())
         };
-        remove(&path.with_extension("tmp")).and_then(|()| remove(&path))
+        stored.map_err(|error| Error::file("write", &path, error))
     }
 
     /// Returns the last departure of a group, even if it has since returned.
@@ -234,11 +223,7 @@ impl Directory {
     }
 
     fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
-        match self.disk.read_file(path, FILE_BYTES_MAX) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::file("read", path, error)),
-        }
+        read_if_present(&*self.disk, path, FILE_BYTES_MAX)
     }
 
     fn delete(&self, dir: &Path, trash: &Path) -> io::Result<()> {
@@ -264,16 +249,12 @@ impl Directory {
     }
 
     fn ids(&self, name: &str) -> Result<Vec<u64>, Error> {
-        let names = self.names(name)?;
+        let dir = self.root.join(name);
+        let names = self.disk.list(&dir).map_err(|error| Error::file("list", &dir, error))?;
         let id = |name: &String| name.parse().ok().filter(|id: &u64| id.to_string() == *name);
         let mut ids: Vec<u64> = names.iter().filter_map(id).collect();
         ids.sort_unstable();
         Ok(ids)
-    }
-
-    fn names(&self, name: &str) -> Result<Vec<String>, Error> {
-        let dir = self.root.join(name);
-        self.disk.list(&dir).map_err(|error| Error::file("list", &dir, error))
     }
 
     fn exists(&self, path: &Path) -> Result<bool, Error> {
@@ -288,13 +269,17 @@ impl Directory {
 
 fn read_deleted(disk: &dyn Disk, root: &Path) -> Result<BTreeSet<u64>, Error> {
     let path = root.join("restored/deleted");
-    let parse = |bytes: Vec<u8>| -> io::Result<_> {
-        let text = String::from_utf8(bytes).map_err(io::Error::other)?;
-        text.split_whitespace().map(|id| id.parse().map_err(io::Error::other)).collect()
-    };
-    match disk.read_file(&path, DELETED_BYTES_MAX).and_then(parse) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-        deleted => deleted.map_err(|error| Error::file("read", &path, error)),
+    let bytes = read_if_present(disk, &path, LIST_BYTES_MAX)?.unwrap_or_default();
+    let ids: Result<_, ParseIntError> =
+        String::from_utf8_lossy(&bytes).split_whitespace().map(str::parse).collect();
+    ids.map_err(|error| Error::file("read", &path, io::Error::other(error)))
+}
+
+fn read_if_present(disk: &dyn Disk, path: &Path, limit: usize) -> Result<Option<Vec<u8>>, Error> {
+    match disk.read_file(path, limit) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Error::file("read", path, error)),
     }
 }
 

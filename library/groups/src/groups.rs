@@ -14,6 +14,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Pending, Replica};
 
+use crate::creations::Creations;
 use crate::delete::delete;
 use crate::directory::Directory;
 use crate::error::Error;
@@ -142,6 +143,7 @@ impl<M: RawStateMachine> Groups<M> {
         let disk = platform.disk.clone().unwrap_or_else(|| Arc::new(RealDisk));
         let (directory, lock) = Directory::open(disk.clone(), &options.dir)?;
         directory.check_owner(options.id)?;
+        let creations = Creations::load(directory.clone())?;
         let endpoint = Endpoint::new(options.id, host.clone());
         let network = listen(endpoint.clone());
         endpoint.connect(network.map_err(|error| Error::io("cannot start the transport", error))?);
@@ -156,7 +158,8 @@ impl<M: RawStateMachine> Groups<M> {
             Reserve::new(host.clone(), disk, directory.reserve_dir(), platform.reserve_bytes);
         let node =
             Node::start(host.clone(), endpoint, journal, reserve, Versions::new(&present), lock)?;
-        let replicas = Replicas::new(options, node, directory, platform, Box::new(start));
+        let replicas =
+            Replicas::new(options, node, directory, creations, platform, Box::new(start));
         let handle = Handle(Arc::new(replicas));
         host.spawn_worker(TaskKind::Lifecycle, Box::pin(manage(handle.0.clone(), present)))
             .map_err(|error| Error::io("cannot spawn a thread", error))?;

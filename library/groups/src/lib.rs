@@ -79,6 +79,7 @@
 //! | `transport` | The shared connections, and the detection of failed hosts. |
 //! | `runtime` | The shared threads and timers. |
 //! | `journal` | The journal, with which the busy groups share each fsync. |
+//! | `creations` | The groups that have not started. |
 //! | `reserve` | The space with which a group leaves a full disk. |
 //! | `directory` | The files of a host. |
 //! | `misplaced` | Rejects a directory that is not the intended one. |
@@ -94,6 +95,7 @@
 // Labels the items that need a feature.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod creations;
 mod delete;
 mod departure;
 mod directory;

@@ -17,6 +17,7 @@ use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
 use parking_lot::{Mutex, RwLock};
 
+use crate::creations::Creations;
 use crate::departure::{Departure, End, Notice};
 use crate::directory::{Directory, Members};
 use crate::error::Error;
@@ -36,6 +37,7 @@ pub(crate) struct Replicas<M: RawStateMachine> {
     pub(crate) options: Options,
     pub(crate) node: Arc<Node<M>>,
     pub(crate) directory: Directory,
+    pub(crate) creations: Creations,
     pub(crate) listeners: Listeners,
     /// Passes the events of all groups to the leaders and to those listeners.
     observer: Arc<dyn Fn(u64, &Event) + Send + Sync>,
@@ -52,6 +54,7 @@ impl<M: RawStateMachine> Replicas<M> {
         options: &Options,
         node: Arc<Node<M>>,
         directory: Directory,
+        creations: Creations,
         platform: Platform,
         start: Start<M>,
     ) -> Self {
@@ -66,6 +69,7 @@ impl<M: RawStateMachine> Replicas<M> {
             limits: Limits::new(options, node.host.clone()),
             node,
             directory,
+            creations,
             listeners,
             observer,
             platform,
@@ -149,12 +153,13 @@ impl<M: RawStateMachine> Replicas<M> {
         let departure = self.directory.departure(group)?;
         let is_invited =
             invitation.is_some_and(|contact| accepts_invitation(departure.as_ref(), contact));
-        let is_new = departure.is_none() && self.directory.creation(group)?.is_some();
+        let is_new = departure.is_none() && self.creations.get(group).is_some();
         if is_invited || is_new || self.directory.contains(group)? {
-            self.launch(group, link, None).map(drop)
+            self.launch(group, link, None)?;
         } else {
-            self.directory.end_creation(group)
+            self.creations.end(group);
         }
+        Ok(())
     }
 
     /// Discards a stopped replica if `departure` covers it or it is empty, or else starts it again.
@@ -277,12 +282,10 @@ impl<M: RawStateMachine> Replicas<M> {
         Ok(())
     }
 
-    /// Stores the members of a group that has not started, so that its creation outlives a crash.
-    /// Nothing could otherwise distinguish it from a group whose majority has lost its disks.
     fn record_creation(&self, group: u64, members: &Members) -> Result<(), Error> {
         match self.directory.identity(group).and_then(|own| own.joined_cluster()) {
             Some(_) => Ok(()),
-            None => self.directory.begin_creation(group, members),
+            None => self.creations.begin(group, members),
         }
     }
 
@@ -291,10 +294,11 @@ impl<M: RawStateMachine> Replicas<M> {
         self.record_creation(group, &members)?;
         let started = self.launch(group, link, Some(members));
         if started.is_err() {
-            self.directory.end_creation(group)?;
+            self.creations.end(group);
             if !self.directory.contains(group)? {
                 self.node.forget(group);
             }
+            self.creations.store()?;
         }
         started
     }
@@ -309,7 +313,7 @@ impl<M: RawStateMachine> Replicas<M> {
         if let Some(departure) = self.directory.departure(group)? {
             link.set_departure(departure);
         } else if members.is_none() {
-            members = self.directory.creation(group)?;
+            members = self.creations.get(group);
         }
         let Options { id, address, .. } = &self.options;
         let builder = match members {

@@ -12,7 +12,7 @@ use littleraft::status::Status;
 use littleraft_core::Instant;
 
 /// How long a result is reused, because a burst of creations would inspect all groups for each one.
-pub(crate) const LIFETIME: Duration = Duration::from_millis(100);
+pub(crate) const LIFETIME: Duration = Duration::from_millis(250);
 
 pub(crate) struct Versions {
     /// The groups on the disk that the host has not tried to start yet.

@@ -83,19 +83,19 @@ impl<M: RawStateMachine> Manager<M> {
             return Ok(());
         }
         self.list_at = self.now + LIST_INTERVAL;
-        let Replicas { node, directory, .. } = &*self.replicas;
+        let Replicas { node, directory, creations, .. } = &*self.replicas;
         node.reserve.refill();
         for group in directory.restored()? {
             self.jobs.add(group, Job::Reopen);
         }
-        for group in directory.creations()? {
+        for group in creations.groups() {
             if node.leaders.has_leader(group) {
-                directory.end_creation(group)?;
+                creations.end(group);
             } else if self.replicas.needs_start(group) {
                 self.jobs.add(group, Job::Start(None));
             }
         }
-        Ok(())
+        creations.store()
     }
 
     /// Decides what a group without a leader needs.
@@ -116,9 +116,7 @@ impl<M: RawStateMachine> Manager<M> {
             Signal::Notice(Notice::Inquiry(asker, address)) => {
                 answer(&self.replicas, group, asker, address)?;
             }
-            Signal::Notice(Notice::Departure(departure)) => {
-                self.handle_departure(group, departure)?
-            }
+            Signal::Notice(Notice::Departure(departure)) => self.handle_departure(group, departure),
             Signal::Notice(Notice::Deletion) => self.replicas.node.reserve.expect_deletion(group),
         }
         Ok(())
@@ -148,8 +146,8 @@ impl<M: RawStateMachine> Manager<M> {
         Ok(())
     }
 
-    fn handle_departure(&mut self, group: u64, departure: Departure) -> Result<(), Error> {
-        let directory = &self.replicas.directory;
+    fn handle_departure(&mut self, group: u64, departure: Departure) {
+        let Replicas { directory, creations, .. } = &*self.replicas;
         let own = directory.identity(group).map(|own| own.directory_id);
         // An empty replica has no cluster, so the departure may be that of an earlier one.
         let is_unwanted = self.replicas.is_empty(group)
@@ -158,14 +156,13 @@ impl<M: RawStateMachine> Manager<M> {
             && !self.inquiries.was_contacted(self.now, group);
         if self.replicas.is_covered(group, &departure) || is_unwanted {
             self.jobs.add(group, Job::Discard(departure));
-        } else if departure.end == Some(End::Restored) && directory.creation(group)?.is_some() {
+        } else if departure.end == Some(End::Restored) && creations.get(group).is_some() {
             // The group has started without this replica, which would reject the new members.
-            directory.end_creation(group)?;
+            creations.end(group);
             self.jobs.add(group, Job::Reopen);
         } else {
             self.inquiries.add_referrals(self.now, departure.addresses);
         }
-        Ok(())
     }
 }
 
