@@ -170,7 +170,8 @@ impl Directory {
         Ok(record.or(self.deleted.contains(&group).then_some(deletion)))
     }
 
-    /// Returns the groups whose last departure is a deletion, each with its cluster if that is known.
+    /// Returns the groups whose last departure is a deletion, each with its cluster if that is
+    /// known.
     pub(crate) fn deleted(&self) -> Result<Vec<(u64, Option<u64>)>, Error> {
         let mut groups = BTreeSet::clone(&self.deleted);
         groups.extend(self.ids("removed")?);

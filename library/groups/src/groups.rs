@@ -87,7 +87,8 @@ impl<M: RawStateMachine> Groups<M> {
     ///
     /// # Errors
     /// Returns an error if the options are invalid, if the directory or the port is unavailable, if
-    /// the directory has the data of another host or program, or if its volume is no longer mounted.
+    /// the directory has the data of another host or program, or if its volume is no longer
+    /// mounted.
     pub fn start(
         options: Options,
         start: impl Fn(u64, Builder<M>) -> Result<Replica<M>, StartError> + Send + Sync + 'static,
@@ -203,9 +204,9 @@ impl<M: RawStateMachine> Groups<M> {
     /// `state_dir` that you have chosen is not deleted.
     ///
     /// # Errors
-    /// Returns [`Error::Delete`] if the group has no quorum or has not started, [`Error::DiskFull`] if
-    /// the reserves of full disks are not enough, and the errors of [`get`](Self::get). It is safe to
-    /// retry.
+    /// Returns [`Error::Delete`] if the group has no quorum or has not started, [`Error::DiskFull`]
+    /// if the reserves of full disks are not enough, and the errors of [`get`](Self::get). It is
+    /// safe to retry.
     pub fn delete(&self, group: u64) -> Pending<(), Error> {
         self.node().spawn_request(delete(self.replicas().clone(), group))
     }
@@ -279,8 +280,8 @@ impl<M: RawStateMachine> Groups<M> {
         self.node().leaders.has_leader(group) || self.node().endpoint.is_absent(group)
     }
 
-    /// Returns the time since the start or the last failed attempt to reach this host, or `None` once
-    /// a group that does not run here has reached it.
+    /// Returns the time since the start or the last failed attempt to reach this host, or `None`
+    /// once a group that does not run here has reached it.
     #[doc(hidden)]
     pub fn silence(&self) -> Option<Duration> {
         self.node().endpoint.silence()

@@ -17,8 +17,9 @@ pub struct Options {
     /// The id of this host, which is its replica id in every group. It must not be zero.
     pub id: u64,
     /// The `host:port` at which the other hosts reach this one. It may change between starts, after
-    /// which you [update](littleraft::membership::MemberChange::set_address) it in each group. If all hosts of a
-    /// group move at once, also pass their addresses to [`initialize`](littleraft::Replica::initialize).
+    /// which you [update](littleraft::membership::MemberChange::set_address) it in each group. If
+    /// all hosts of a group move at once, also pass their addresses to
+    /// [`initialize`](littleraft::Replica::initialize).
     pub address: String,
     /// The directory of this host. The data directory of group 7 is `groups/7/data` within it.
     pub dir: PathBuf,

@@ -142,8 +142,8 @@ impl<M: RawStateMachine> Replicas<M> {
         self.awaited.lock().contains(&group)
     }
 
-    /// Starts a group if it has a directory, if it is being created, or if it has sent an acceptable
-    /// `invitation`.
+    /// Starts a group if it has a directory, if it is being created, or if it has sent an
+    /// acceptable `invitation`.
     pub(crate) fn resume(&self, group: u64, invitation: Option<&Contact>) -> Result<(), Error> {
         let _lock = self.locks.lock(group);
         if !self.needs_start(group) {

@@ -1,8 +1,8 @@
 //! The disk space that a host sets aside, so that a group can leave a full disk.
 //!
-//! The log of a group needs space to commit its deletion, and the host needs some for the departure.
-//! The reserve consists of several files, and each is deleted only just before a write is repeated,
-//! because the other groups soon take any space that is left.
+//! The log of a group needs space to commit its deletion, and the host needs some for the
+//! departure. The reserve consists of several files, and each is deleted only just before a write
+//! is repeated, because the other groups soon take any space that is left.
 
 use std::collections::BTreeMap;
 use std::io;

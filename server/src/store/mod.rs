@@ -95,8 +95,8 @@ pub use span::{Edge, one_key, span};
 use staging::Staging;
 use state::State;
 
-/// The interval at which the applier passes the lock to waiting readers. Doing so after each command
-/// would cost a context switch for each.
+/// The interval at which the applier passes the lock to waiting readers. Doing so after each
+/// command would cost a context switch for each.
 const FAIRNESS_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Encodes a command for the log, with this version's cost limits.

@@ -1,4 +1,5 @@
-//! The commands for the groups of a set of hosts: `groups`, `delete-group`, and `backup` without a group.
+//! The commands for the groups of a set of hosts: `groups`, `delete-group`, and `backup` without a
+//! group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

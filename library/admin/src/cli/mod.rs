@@ -65,8 +65,8 @@ use self::timing::TimingCommand;
 const STATE_DIR: &str = "state";
 
 /// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`,
-/// `groups`, `delete-group`, `drain`, `restore` and `recover`. Flatten this type into the subcommands of your own
-/// [`clap::Parser`].
+/// `groups`, `delete-group`, `drain`, `restore` and `recover`. Flatten this type into the
+/// subcommands of your own [`clap::Parser`].
 #[derive(Clone, Debug)]
 pub struct Command(Subcommand);
 
@@ -78,8 +78,8 @@ enum Subcommand {
     Cluster(ClusterCommand),
     /// List the groups of all hosts, each with its hosts and its leader
     Groups(GroupsArgs),
-    /// Delete a group and its data on all hosts, even if their disks are full. Its ID cannot be used
-    /// again
+    /// Delete a group and its data on all hosts, even if their disks are full. Its ID cannot be
+    /// used again
     DeleteGroup {
         /// ID of the group
         id: u64,

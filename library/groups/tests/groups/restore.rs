@@ -8,7 +8,8 @@ use crate::common::{Cluster, SECOND, app, await_hosts, members, test, until};
 
 const GROUP: u64 = 7;
 
-/// Creates the group on hosts 1, 4 and 5, of which the last two fail, and restores it on 1, 2 and 3.
+/// Creates the group on hosts 1, 4 and 5, of which the last two fail, and restores it on 1, 2 and
+/// 3.
 async fn restore_without_two_hosts(cluster: &Cluster) -> Vec<u8> {
     for id in 4..=6 {
         cluster.start_groups(id, &app(0)).unwrap();

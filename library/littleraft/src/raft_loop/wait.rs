@@ -34,8 +34,8 @@ impl<M: RawStateMachine> RaftLoop<'_, M> {
             yield_now().await;
         }
         let interest = self.core.read(|core| self.interest(core));
-        // A host rounds distant deadlines so that replicas share a wakeup, which a new timer for the
-        // remaining time would undo.
+        // A host rounds distant deadlines so that replicas share a wakeup, which a new timer for
+        // the remaining time would undo.
         if self.timer.as_ref().map(|(at, _)| *at) != interest.deadline {
             self.timer = interest.deadline.map(|at| (at, self.resources.host.sleep_until(at)));
         }

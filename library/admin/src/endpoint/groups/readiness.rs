@@ -31,8 +31,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which a wiped host learns which groups it misses, once the others reach it.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
-/// The time without any sign of a peer after which an empty host counts as new. The peers of a wiped
-/// one may still resolve its name to an old address.
+/// The time without any sign of a peer after which an empty host counts as new. The peers of a
+/// wiped one may still resolve its name to an old address.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const SILENT: &str = "the host has no groups and no other host has reached it; it counts as new \
                       after a minute without a failed handshake or a message for another id";

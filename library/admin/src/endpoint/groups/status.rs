@@ -63,8 +63,8 @@ pub(super) async fn report<M: RawStateMachine>(
     })
 }
 
-/// Lists the groups as they are on the disk now, so that a backup includes the newest ones. With the
-/// query `deleted`, the deleted ones follow.
+/// Lists the groups as they are on the disk now, so that a backup includes the newest ones. With
+/// the query `deleted`, the deleted ones follow.
 pub(super) async fn list<M: RawStateMachine>(
     State(host): State<Arc<Host<M>>>,
     uri: Uri,

@@ -96,9 +96,10 @@ impl Fleet {
                 drop(timeout(ATTEMPT, on_host!(self, id, |groups| groups.stop())).await);
             }
             self.is_upgraded[id as usize - 1].set(is_upgraded);
-            let started = match is_upgraded {
-                true => self.cluster.start_groups(id, &app::<1>()).map(drop),
-                false => self.cluster.start_groups(id, &app::<0>()).map(drop),
+            let started = if is_upgraded {
+                self.cluster.start_groups(id, &app::<1>()).map(drop)
+            } else {
+                self.cluster.start_groups(id, &app::<0>()).map(drop)
             };
             if started.is_err() {
                 // Only a full disk is a valid reason.
