@@ -43,6 +43,8 @@ pub(crate) struct Node<M: RawStateMachine> {
     pub(crate) is_upgraded: AtomicBool,
     pub(crate) is_draining: AtomicBool,
     pub(crate) admin_port: Mutex<Option<u16>>,
+    /// Held while the manager writes the files of the host, so that a stop waits for that.
+    pub(crate) writing: Mutex<()>,
     is_stopping: AtomicBool,
     stop_request: Latch<StopReason>,
     pub(crate) stopped: Latch<StopReason>,
@@ -70,6 +72,7 @@ impl<M: RawStateMachine> Node<M> {
             is_upgraded: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             admin_port: Mutex::default(),
+            writing: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             stop_request: Latch::new(),
             stopped: Latch::new(),
@@ -192,6 +195,7 @@ impl<M: RawStateMachine> Node<M> {
         let node = self.clone();
         let release = async move {
             node.journal.stop();
+            drop(node.writing.lock());
             drop(resources);
             node.stopped.set(outcome);
         };

@@ -84,6 +84,10 @@ impl<M: RawStateMachine> Manager<M> {
         }
         self.list_at = self.now + LIST_INTERVAL;
         let Replicas { node, directory, creations, .. } = &*self.replicas;
+        let _writing = node.writing.lock();
+        if node.check_running().is_err() {
+            return Ok(());
+        }
         node.reserve.refill();
         for group in directory.restored()? {
             self.jobs.add(group, Job::Reopen);

@@ -382,3 +382,14 @@ fn peers_that_expect_another_id_or_secret_end_the_silence_of_an_empty_host() {
         groups.stop().wait().unwrap();
     }
 }
+
+#[test]
+fn stopped_host_writes_no_more_files() {
+    let hosts = Hosts::new(1);
+    let reserve = hosts.options(1).dir.join("reserve");
+    let count = || fs::read_dir(&reserve).unwrap().count();
+    let groups = hosts.start::<Journal>(hosts.options(1), 0);
+    until("the first file", || count() > 0);
+    groups.stop().wait().unwrap();
+    assert!(reserve.join("7").exists() && count() == 8);
+}
