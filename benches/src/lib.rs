@@ -10,6 +10,7 @@ mod flags;
 mod flood;
 mod floor;
 mod report;
+mod shop;
 mod temp;
 mod transfer;
 
@@ -21,4 +22,5 @@ pub use flags::{Flags, parse_seconds};
 pub use flood::Outcomes;
 pub use floor::{Floor, FloorStats};
 pub use report::{Bound, Report};
+pub use shop::{Command, Order, Shop};
 pub use temp::temp_dir_in;

@@ -56,6 +56,8 @@ impl RaftSnapshotBuilder<Types> for Counter {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, ()>> {
-        Err(ErrorKind::Unsupported.into())
+        let (last_log_id, last_membership) = self.applied_state().await?;
+        let meta = SnapshotMetaOf::<Types> { last_log_id, last_membership };
+        Ok(SnapshotOf::<Types, ()> { meta, snapshot: () })
     }
 }

@@ -1,4 +1,5 @@
-//! One replica of a counter on openraft and raft-log. It takes no snapshots.
+//! One replica of a counter on openraft and raft-log. Its snapshots are empty, and only let it
+//! purge its log.
 //!
 //! It runs on one thread, because tokio's multi-threaded runtime is up to 16 times slower here.
 
@@ -41,7 +42,9 @@ async fn main() -> Outcome {
         election_timeout_max: 2000,
         heartbeat_interval: 200,
         max_payload_entries: 1024,
-        snapshot_policy: SnapshotPolicy::Never,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(10_000),
+        // The driver cannot send a snapshot to a lagging follower.
+        max_in_snapshot_log_to_keep: 10_000,
         ..Config::default()
     };
     let config = Arc::new(config.validate()?);

@@ -21,6 +21,8 @@ pub struct Node {
     /// The callers of the appended commands, with their indexes.
     callers: VecDeque<(u64, oneshot::Sender<()>)>,
     is_leader: Arc<AtomicBool>,
+    /// The compaction that the next write includes.
+    compact_to: Option<u64>,
 }
 
 impl Node {
@@ -40,7 +42,8 @@ impl Node {
         let storage = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
         let node = RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!()))?;
         let (group, is_leader) = (handle.group, handle.is_leader.clone());
-        Ok(Self { group, node, proposed: Vec::new(), callers: VecDeque::new(), is_leader })
+        let (proposed, callers) = Default::default();
+        Ok(Self { group, node, proposed, callers, is_leader, compact_to: None })
     }
 
     pub fn step(&mut self, message: Message) -> raft::Result<()> {
@@ -71,6 +74,7 @@ impl Node {
             needed = raft.prs().iter().map(|(_, peer)| peer.matched).fold(needed, u64::min);
         }
         self.is_leader.store(raft.state == StateRole::Leader, Relaxed);
+        self.compact_to = Some(needed.saturating_sub(1));
         self.node.store().wl().compact(needed.saturating_sub(1))
     }
 
@@ -113,7 +117,9 @@ impl Node {
         let state = if ready.must_sync() { ready.hs().cloned() } else { None };
         let replies = ready.take_persisted_messages();
         let is_needed = ready.must_sync() || !replies.is_empty();
-        let write = Write { group: self.group, number: ready.number(), entries, state, replies };
+        let compact_to = self.compact_to.take_if(|_| ready.must_sync());
+        let (group, number) = (self.group, ready.number());
+        let write = Write { group, number, entries, state, compact_to, replies };
         self.node.advance_append_async(ready);
         if let Some(applied) = applied {
             self.node.advance_apply_to(applied);
