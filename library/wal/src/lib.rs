@@ -15,7 +15,7 @@
 //! - `record.rs`, `segment.rs` and `body.rs` define the encoding.
 //! - `log_state.rs` holds the in-memory state of the log, and `run.rs` the places of its entries.
 //! - `crash_recovery/` scans the segments at startup.
-//! - `maintenance.rs` preallocates and deletes segments.
+//! - `maintenance.rs` preallocates and deletes segments, and `zeros.rs` prepares their blocks.
 //! - `journal/` lets several logs share their fsyncs.
 //! - `snapshot/` stores snapshots, independently of the log.
 //! - `disk.rs` defines the file system, which `real_disk.rs` and `memory_disk/` implement.
@@ -50,6 +50,7 @@ mod segment;
 mod snapshot;
 mod suffix;
 mod wal;
+mod zeros;
 
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,9 @@ use littleraft_core::{Entry, Write};
 use super::Journal;
 use super::copies::BatchCopy;
 use crate::error::Error;
-use crate::maintenance::LARGE_BATCH_BYTES;
 use crate::manifest::Mark;
 use crate::wal::{Appended, Wal};
+use crate::zeros::LARGE_BATCH_BYTES;
 
 impl Wal {
     /// Marks the directory, so that [`append_shared`](Self::append_shared) can use `journal`. Until
@@ -82,7 +82,7 @@ impl Wal {
             before_blocking.await;
             self.shared.sync_unwritten()?;
         }
-        self.commit(writes, runs, at.offset, self.buffer.len());
+        self.commit(writes, runs, at.offset);
         Ok(self.shared.appended())
     }
 }

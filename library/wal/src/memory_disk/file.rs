@@ -43,7 +43,7 @@ impl DiskFile for OpenFile {
         let end = start + bytes.len();
         let mut state = self.file.state.lock();
         state.length = state.length.max(end);
-        // The log fills each new segment with zeros, which do not have to be stored.
+        // The log writes zeros ahead of its appends, which do not have to be stored.
         if start >= state.data.len() && is_zero(bytes) {
             return Ok(());
         }

@@ -2,7 +2,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use crate::fs::Dir;
-use crate::{Disk, MemoryDisk, maintenance};
+use crate::{Disk, MemoryDisk, zeros};
 
 fn path(text: &str) -> &Path {
     Path::new(text)
@@ -49,10 +49,11 @@ fn writes_overwrite_and_extend_a_file() -> io::Result<()> {
 }
 
 #[test]
-fn zero_filled_segment_uses_no_memory() -> io::Result<()> {
+fn zeros_use_no_memory() -> io::Result<()> {
     let disk = disk_with_file()?;
     let name = path("dir/segment");
-    let file = maintenance::reserve(Dir::new(&disk, path("dir")), "segment", 4 << 20, true)?;
+    let file = zeros::reserve(Dir::new(&disk, path("dir")), "segment", 4 << 20)?;
+    file.write_at(&[0; 64 << 10], 1 << 20)?;
     assert_eq!(file.length()?, 4 << 20);
     let stored = disk.tree.lock().file(name)?;
     assert_eq!(stored.state.lock().data.capacity(), 0);

@@ -13,7 +13,7 @@ use crate::segment::{HEADER_BYTES, segment_name};
 use crate::{Error, Options, Wal};
 
 #[test]
-fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
+fn append_takes_one_sync_even_in_a_new_segment() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut started = 0;
@@ -24,7 +24,11 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
         let two = write(2 * index, 1, 1);
         wal.append(&[&one, &two]).expect("appends");
         let ops = disk.take_ops();
-        let [Op::Write(written, offset, _), Op::Sync(synced)] = &ops[..] else {
+        // Zeros may precede the batch.
+        let (zeros, batch) = ops.split_at(ops.len() - 2);
+        let ([] | [Op::Write(..)], [Op::Write(written, offset, _), Op::Sync(synced)]) =
+            (zeros, batch)
+        else {
             panic!("append {index} did {ops:?}");
         };
         assert_eq!(written, synced);
@@ -61,9 +65,10 @@ fn failed_write_or_fsync_closes_the_log() {
 fn write_that_finds_its_reserved_space_gone_says_to_free_space() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
+    wal.append(&[&write(1, 1, 1)]).expect("appends");
     disk.take_ops();
     disk.fail_op(1, io::ErrorKind::StorageFull);
-    let error = wal.append(&[&write(1, 1, 1)]).expect_err("fsync should fail");
+    let error = wal.append(&[&write(2, 1, 1)]).expect_err("fsync should fail");
     assert!(error.to_string().contains("free up disk space"), "{error}");
 }
 
@@ -71,15 +76,16 @@ fn write_that_finds_its_reserved_space_gone_says_to_free_space() {
 fn startup_syncs_data_left_by_a_killed_process() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
+    wal.append(&[&write(1, 1, 1)]).expect("appends");
     disk.take_ops();
     disk.fail_op(1, io::ErrorKind::Other);
-    wal.append(&[&write(1, 1, 1)]).expect_err("fsync should fail");
+    wal.append(&[&write(2, 1, 1)]).expect_err("fsync should fail");
     drop(wal);
     // The write is still in the page cache, but never reached the disk.
     let (_wal, recovered) = open(&disk).expect("opens");
-    assert_eq!(recovered.restored.last, 1);
+    assert_eq!(recovered.restored.last, 2);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
-    assert_eq!(recovered.restored.last, 1, "recovered state should be durable");
+    assert_eq!(recovered.restored.last, 2, "recovered state should be durable");
 }
 
 /// After a failed operation on the log, the manifest or the next segment, the page cache may

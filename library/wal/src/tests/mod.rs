@@ -13,3 +13,4 @@ mod neighboring_versions;
 mod snapshots;
 mod survivor;
 mod truncation;
+mod zeros;
