@@ -28,6 +28,10 @@ impl Maintenance {
         Self { maintainer, state: Arc::default() }
     }
 
+    pub(super) fn is_needed(&self) -> bool {
+        self.maintainer.is_needed()
+    }
+
     /// Starts a run, or queues one if another is in progress.
     pub(super) fn request(&self, needs_checkpoint: bool, workers: &Workers) {
         let mut state = self.state.lock();
