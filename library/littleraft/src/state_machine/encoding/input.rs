@@ -79,10 +79,63 @@ impl<'a> Input<'a> {
         })
     }
 
+    /// Consumes the next value if it is `name` as a short string, and is already in the buffer.
+    #[inline(always)]
+    pub(super) fn skip_name(&mut self, name: &str) -> bool {
+        let Some([marker, bytes @ ..]) = self.buffer.get(self.at..=self.at + name.len()) else {
+            return false;
+        };
+        let is_found = name.len() < 32
+            && *marker == Marker::FixStr(name.len() as u8).to_u8()
+            && is_equal(bytes, name.as_bytes());
+        self.at += if is_found { 1 + name.len() } else { 0 };
+        is_found
+    }
+
     /// Consumes a string or bytes.
     #[inline(always)]
     pub(super) fn contents(&mut self, marker: Marker) -> Result<&[u8], Error> {
         let length = self.length(marker)?;
         self.take(length)
+    }
+}
+
+/// Compares slices of the same length. For a typical name, that is faster than a call of `memcmp`.
+#[inline(always)]
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    fn ends<const N: usize>(bytes: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
+        (bytes.first_chunk(), bytes.last_chunk())
+    }
+    match one.len() {
+        4..8 => ends::<4>(one) == ends(other),
+        8..=16 => ends::<8>(one) == ends(other),
+        _ => one == other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_name_is_skipped() {
+        for length in 0..40 {
+            let name = "n".repeat(length);
+            let mut encoded = Vec::new();
+            rmp::encode::write_str(&mut encoded, &name).unwrap();
+            let skipped = |bytes: &[u8]| {
+                let mut input = Input::new(bytes, None);
+                (input.skip_name(&name), input.at)
+            };
+            assert_eq!(
+                skipped(&encoded),
+                if length < 32 { (true, length + 1) } else { (false, 0) }
+            );
+            for at in 0..encoded.len() {
+                let mut other = encoded.clone();
+                other[at] ^= 1;
+                assert_eq!([skipped(&other), skipped(&encoded[..at])], [(false, 0); 2]);
+            }
+        }
     }
 }

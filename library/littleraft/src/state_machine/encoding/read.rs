@@ -30,6 +30,8 @@ pub(super) struct Reader<'a> {
     struct_name: &'static str,
     /// The names of the fields or variants that the next identifier may have.
     names: &'static [&'static str],
+    /// The position in `names` that it has if the fields are in order.
+    likely_name: usize,
     /// The last key or identifier, unless it was one of `names` and is not counted.
     name: String,
     /// How the type has requested `name`, if that is the value that was read last.
@@ -61,6 +63,7 @@ impl<'a> Reader<'a> {
             is_counting: false,
             struct_name: "",
             names: &[],
+            likely_name: 0,
             name: String::new(),
             name_hint: None,
             has_accepted_any: false,
@@ -328,6 +331,15 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
     /// Finding an expected name is faster than checking that it is UTF-8.
     #[inline]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if let Some(name) = self.names.get(self.likely_name)
+            && !self.is_counting
+            && self.input.skip_name(name)
+        {
+            self.names = &[];
+            self.path.set(name);
+            self.name.clear();
+            return visitor.visit_str(name);
+        }
         let marker @ (FixStr(_) | Str8 | Str16 | Str32) = self.input.peek_marker()? else {
             return self.scalar(visitor);
         };
@@ -437,6 +449,7 @@ impl<'de> MapAccess<'de> for Parts<'_, '_> {
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
         (self.reader.names, self.reader.name_hint) = (self.names(), None);
+        self.reader.likely_name = self.count;
         if self.count > 0 {
             self.reader.struct_name = "";
         }
