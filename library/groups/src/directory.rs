@@ -27,6 +27,7 @@ use littleraft::disk::{Disk, DiskLock};
 use littleraft_core::Identity;
 use littleraft_wal::Wal;
 
+use crate::cbor::to_cbor;
 use crate::departure::{Departure, End};
 use crate::error::Error;
 use crate::misplaced::{check_no_restore_nearby, check_volume};
@@ -145,13 +146,18 @@ impl Directory {
     pub(crate) fn creations(&self) -> Result<BTreeMap<u64, Members>, Error> {
         let path = self.root.join("creating");
         let bytes = read_if_present(&*self.disk, &path, LIST_BYTES_MAX)?.unwrap_or_default();
-        Ok(minicbor::decode(&bytes).unwrap_or_default())
+        Ok(minicbor::decode(&bytes).unwrap_or_else(|error| {
+            if !bytes.is_empty() {
+                tracing::warn!(%error, "{} is corrupt; create its groups again", path.display());
+            }
+            BTreeMap::new()
+        }))
     }
 
     pub(crate) fn store_creations(&self, all: &BTreeMap<u64, Members>) -> Result<(), Error> {
         let path = self.root.join("creating");
         let stored = if !all.is_empty() {
-            self.disk.replace_file(&path, &to_cbor(all))
+            self.disk.replace_file(&path, &to_cbor(&[], all))
         } else if self.exists(&path)? {
             // This needs no space.
             self.disk.remove(&path).and_then(|()| self.disk.sync_dir(&self.root))
@@ -190,7 +196,7 @@ impl Directory {
         let kept = self.path("kept", group);
         let trash = self.path("trash", group);
         let remove = || -> io::Result<()> {
-            self.disk.replace_file(&self.path("removed", group), &to_cbor(departure))?;
+            self.disk.replace_file(&self.path("removed", group), &to_cbor(&[], departure))?;
             match departure.end {
                 Some(End::Restored) if self.disk.device(&dir)?.is_none() => return Ok(()),
                 Some(End::Restored) => return self.move_dir(&dir, &self.unused_dir(&kept)?),
@@ -282,12 +288,6 @@ fn read_if_present(disk: &dyn Disk, path: &Path, limit: usize) -> Result<Option<
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::file("read", path, error)),
     }
-}
-
-fn to_cbor(value: impl minicbor::Encode<()>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    minicbor::encode(value, &mut bytes).expect("vector should grow");
-    bytes
 }
 
 #[cfg(test)]

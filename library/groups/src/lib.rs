@@ -86,6 +86,7 @@
 //! | `departure` | The record of a group that has left a host. |
 //! | `limits` | The resource limits per group and per process. |
 //! | `turns` | Spreads snapshots and comparisons over time. |
+//! | `cbor` | The encoding of files and messages. |
 //! | `locks` | A lock for each group. |
 //! | `platform` | What the test cluster replaces. |
 //! | `options` | The settings. |
@@ -95,6 +96,7 @@
 // Labels the items that need a feature.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod cbor;
 mod creations;
 mod delete;
 mod departure;

@@ -13,6 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError, Instant, Message};
 use minicbor::{Decode, Encode};
 
+use crate::cbor::to_cbor;
 use crate::departure::Notice;
 
 const HEARTBEAT: u8 = 0;
@@ -79,9 +80,7 @@ pub(super) enum Frame {
 
 impl HostHeartbeat {
     pub(super) fn to_frame(&self) -> Vec<u8> {
-        let mut frame = vec![HEARTBEAT];
-        minicbor::encode(self, &mut frame).expect("vector should grow");
-        frame
+        to_cbor(&[HEARTBEAT], self)
     }
 }
 
@@ -91,9 +90,7 @@ pub(super) fn append(frame: &mut BytesMut, group: u64, message: &Message) {
 }
 
 pub(super) fn append_notice(frame: &mut BytesMut, group: u64, notice: &Notice) {
-    let mut bytes = vec![NOTICE];
-    minicbor::encode(notice, &mut bytes).expect("vector should grow");
-    append_with(frame, group, |frame| frame.put_slice(&bytes));
+    append_with(frame, group, |frame| frame.put_slice(&to_cbor(&[NOTICE], notice)));
 }
 
 /// Returns `None` for any other message, including a kind of notice that is too new.
