@@ -47,6 +47,12 @@ pub(super) enum Error {
     /// No host has returned the status of this group, for these reasons.
     #[error("group {0} does not run on any of its hosts ({reasons})", reasons = .1.join(", "))]
     GroupNotRunning(u64, Vec<String>),
+    /// This group was deleted, but these hosts have not confirmed that they have no successor.
+    #[error(
+        "group {0} was deleted, but may have been restored on a host that does not respond ({hosts})",
+        hosts = .1.join(", ")
+    )]
+    MaybeRestored(u64, Vec<String>),
     /// A backup of all groups may lack some of them, for these reasons.
     #[error("the backup may lack groups, but can restore the others ({})", .0.join("; "))]
     IncompleteBackup(Vec<String>),

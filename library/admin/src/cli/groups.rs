@@ -66,22 +66,7 @@ pub(super) async fn back_up(probed: Probed, dir: &Path, output: Output) -> Resul
     let mut survey = Survey::take(probed, WITH_DELETED).await?;
     RealDisk.create_dir(dir)?;
     let mut placement = Placement::default();
-    let mut failed = survey.save_groups(survey.groups.keys().copied(), dir, &mut placement).await;
-    // Such a host may have a group that no other host knows.
-    let mut silent_hosts = survey.errors.clone();
-    // A group may have started, moved or been deleted since.
-    if !failed.is_empty()
-        && let Ok(again) = survey.repeat().await
-    {
-        survey = again;
-        silent_hosts.extend(survey.errors.iter().cloned());
-        silent_hosts.sort();
-        silent_hosts.dedup();
-        let remaining = failed.into_keys().filter(|id| !survey.deleted.contains(id));
-        failed = survey.save_groups(remaining, dir, &mut placement).await;
-    }
-    let failures = failed.iter().map(|(id, error)| format!("group {id}: {error}"));
-    let failures: Vec<_> = failures.chain(silent_hosts).collect();
+    let failures = survey.save_all(dir, &mut placement).await;
     if !failures.is_empty() {
         let path = std::path::absolute(dir)?.join(FAILURES);
         RealDisk.replace_file(&path, failures.join("; ").as_bytes())?;
@@ -107,7 +92,11 @@ pub(super) async fn find(probed: Probed, group: u64) -> Result<Probed, Error> {
 
 pub(super) async fn delete(probed: Probed, id: u64, output: Output) -> Result<(), Error> {
     let survey = Survey::take(probed, WITH_DELETED).await?;
-    if !survey.deleted.contains(&id) {
+    if survey.deleted.contains(&id) {
+        if !survey.errors.is_empty() {
+            return Err(Error::MaybeRestored(id, survey.errors));
+        }
+    } else {
         let group = survey.groups.get(&id).ok_or(Error::UnknownGroup(id))?;
         let response = survey.http.open(&group.endpoints[0], "/delete-group", Some(id.to_string()));
         parse::<()>(timeout(2 * RESPONSE_TIMEOUT, response).await.map_err(lost)??).await?;
@@ -187,6 +176,27 @@ impl Survey {
             Error::Unreachable(reasons) => Error::GroupNotRunning(id, reasons),
             other => other,
         })
+    }
+
+    /// Saves all groups in `dir`, and returns the reasons why some may be missing.
+    async fn save_all(&mut self, dir: &Path, placement: &mut Placement) -> Vec<String> {
+        let mut failed = self.save_groups(self.groups.keys().copied(), dir, placement).await;
+        // Such a host may have a group that no other host knows.
+        let mut silent_hosts = BTreeSet::from_iter(self.errors.clone());
+        // A group may have started, moved or been deleted since.
+        if !failed.is_empty() {
+            match self.repeat().await {
+                Ok(again) => {
+                    *self = again;
+                    silent_hosts.extend(self.errors.iter().cloned());
+                    let remaining = failed.into_keys().filter(|id| !self.deleted.contains(id));
+                    failed = self.save_groups(remaining, dir, placement).await;
+                }
+                Err(error) => _ = silent_hosts.insert(error.to_string()),
+            }
+        }
+        let failures = failed.iter().map(|(id, error)| format!("group {id}: {error}"));
+        failures.chain(silent_hosts).collect()
     }
 
     /// Saves groups in `dir`, and returns the errors of those that it has not added to `placement`.

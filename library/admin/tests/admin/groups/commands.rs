@@ -125,6 +125,10 @@ fn group_is_deleted_through_any_host() {
     }
     until("the removal", || members.iter().all(|host| host.list().unwrap() == [0]));
     members[0].run(&hosts, "delete-group 8").assert_fails("no host that responds has group 8");
+
+    let [first, _second, third] = members;
+    drop(third);
+    first.run(&hosts, "delete-group 7").assert_fails("may have been restored on a host that");
 }
 
 #[test]
