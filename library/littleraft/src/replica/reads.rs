@@ -11,6 +11,7 @@ use crate::raft_loop::requests::channels::Request;
 use crate::runtime::pending::{Pending, Responder};
 use crate::state_machine::raw::RawStateMachine;
 use crate::workers::apply::{ApplyWork, StateRead};
+use crate::workers::calls::Call;
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
 /// query would delay the heartbeats.
@@ -59,13 +60,15 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns an error if no leader confirms the read within the
     /// [timeout](crate::config::Config::timeout), or if the replica is overloaded or stopped. It
     /// is always safe to retry a read.
+    #[track_caller]
     pub fn read<T: Send + 'static>(
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
-        self.handle
-            .requests
-            .read(0, |responder| Request::Read(state_read(0, responder, |machine, _| f(machine))))
+        let call = Call::closure("read");
+        self.handle.requests.read(0, |responder| {
+            Request::Read(state_read(call, 0, responder, |machine, _| f(machine)))
+        })
     }
 
     /// Reads the state machine once this replica has applied `index`, without contacting the
@@ -87,14 +90,16 @@ impl<M: RawStateMachine> Replica<M> {
     /// # Errors
     /// Returns [`NotReached`](crate::error::Unavailable::NotReached) if the index is not applied
     /// within the timeout.
+    #[track_caller]
     pub fn read_at_least<T: Send + 'static>(
         &self,
         index: u64,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
+        let call = Call::closure("read_at_least");
         self.handle.requests.read(0, |responder| {
             // The first entry replaces the factory's state.
-            Request::ReadAtLeast(state_read(index.max(1), responder, |machine, _| f(machine)))
+            Request::ReadAtLeast(state_read(call, index.max(1), responder, |machine, _| f(machine)))
         })
     }
 
@@ -122,15 +127,17 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns [`MachineBusy`](crate::error::Unavailable::MachineBusy) while applying is
     /// [paused](crate::status::Status::apply_error), and an error if the replica is overloaded or
     /// stopped.
+    #[track_caller]
     pub fn read_stale<T: Send + 'static>(
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<StaleRead<T>, ReadError> {
+        let call = Call::closure("read_stale");
         let status = self.handle.status.clone();
         let read =
             move |machine: &M, applied| StaleRead { age: status.age(), value: f(machine), applied };
         self.handle.requests.local(|responder| {
-            ApplyWork::Read(StateRead { is_stale: true, ..state_read(0, responder, read) })
+            ApplyWork::Read(StateRead { is_stale: true, ..state_read(call, 0, responder, read) })
         })
     }
 
@@ -167,11 +174,13 @@ impl<M: RawStateMachine> Replica<M> {
     /// [`Stopped`](crate::error::Unavailable::Stopped) if the replica stops, and
     /// [`Repairing`](crate::error::Unavailable::Repairing) if a repair drops the state machine. If
     /// the closure panics, returns [`ReadError::Panicked`], but the replica continues.
+    #[track_caller]
     pub fn read_when<T: Send + 'static>(
         &self,
         f: impl FnMut(&M) -> Option<T> + Send + 'static,
     ) -> Pending<T, ReadError> {
-        self.handle.requests.watch(f)
+        let call = Call::closure("read_when");
+        self.handle.requests.watch(call, f)
     }
 
     /// Sends a query to the leader's [`handle_query`](RawStateMachine::handle_query) method, which
@@ -198,6 +207,7 @@ impl<M: RawStateMachine> Replica<M> {
 }
 
 fn state_read<M, T: Send + 'static>(
+    call: Call,
     index: u64,
     responder: Responder<T, ReadError>,
     read: impl FnOnce(&M, u64) -> T + Send + 'static,
@@ -206,6 +216,7 @@ fn state_read<M, T: Send + 'static>(
         index,
         ticket: Some(responder.ticket()),
         is_stale: false,
+        call,
         run: Box::new(|machine, applied| {
             if responder.is_awaited() {
                 // A panic in the caller's closure only fails this read.

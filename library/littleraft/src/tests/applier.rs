@@ -22,6 +22,7 @@ use crate::storage::reconcile::reconcile;
 use crate::workers::Report;
 use crate::workers::apply::waiter::Waiter;
 use crate::workers::apply::{ApplyWork, StateRead};
+use crate::workers::calls::Call;
 
 type Queue = Sender<ApplyWork<Store>>;
 
@@ -47,6 +48,7 @@ fn read<T: Send + 'static>(queue: &Queue, read: fn(&Store, u64) -> T) -> Pending
     let (responder, pending) = Responder::new();
     queue.send(ApplyWork::Read(StateRead {
         is_stale: false,
+        call: Call::closure("read"),
         index: 0,
         ticket: Some(responder.ticket()),
         run: Box::new(move |store, applied| {

@@ -68,6 +68,7 @@ mod serialization;
 mod sessions;
 mod settings;
 mod shutdown;
+mod slow_calls;
 mod small_disks;
 mod snapshot_resume;
 mod snapshots;

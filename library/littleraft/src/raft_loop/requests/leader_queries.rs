@@ -16,6 +16,7 @@ use crate::state_machine::context::Context;
 use crate::state_machine::raw::RawStateMachine;
 use crate::workers::Report;
 use crate::workers::apply::StateRead;
+use crate::workers::calls::Call;
 
 pub(crate) struct LeaderQueries {
     /// The unanswered queries of local callers, by number.
@@ -97,6 +98,7 @@ impl LeaderQueries {
             index: query.index,
             ticket: None,
             is_stale: false,
+            call: Call::Method("handle_query"),
             run: Box::new(move |machine: &M, _| {
                 let position = LogId::new(query.index, query.term);
                 let context = Context::at(position, ClusterTime::from_nanos(query.time), version);

@@ -23,6 +23,7 @@ use crate::state_machine::raw::RawStateMachine;
 use crate::workers::apply::waiter::Waiter;
 use crate::workers::apply::watches::Watch;
 use crate::workers::apply::{ApplyWork, StateRead};
+use crate::workers::calls::Call;
 
 /// The approximate memory use of a pending command, apart from its payload.
 const COMMAND_OVERHEAD_BYTES: usize = 256;
@@ -137,6 +138,7 @@ impl<M: RawStateMachine> RequestSender<M> {
     /// Queues a stale read that is repeated until `find` returns a value.
     pub(crate) fn watch<T: Send + 'static>(
         &self,
+        call: Call,
         find: impl FnMut(&M) -> Option<T> + Send + 'static,
     ) -> Pending<T, ReadError> {
         // The second permit bounds the queue, where a dropped watch remains until its turn.
@@ -146,12 +148,13 @@ impl<M: RawStateMachine> RequestSender<M> {
         };
         let (responder, mut pending) = Responder::with_permit(Some(permit));
         let ticket = Some(responder.ticket());
-        let (watch, owned) = Watch::new(responder, find);
+        let (watch, owned) = Watch::new(call, responder, find);
         pending.owned = Some(owned);
         self.channels().apply.send(ApplyWork::Read(StateRead {
             index: 0,
             ticket,
             is_stale: false,
+            call,
             run: Box::new(|_, _| {
                 drop(queue_permit);
                 Some(watch)

@@ -10,6 +10,7 @@ use crate::runtime::panics::contain_panic;
 use crate::state_machine::raw::RawStateMachine;
 use crate::state_machine::replicated::build_id;
 use crate::state_machine::replicated::digests::DigestReport;
+use crate::workers::calls::Call;
 
 /// The time between two comparisons is at least this many times the duration of the hashing.
 const DURATION_FACTOR: u32 = 200;
@@ -21,6 +22,7 @@ impl<M: RawStateMachine> Applier<M> {
     pub(super) fn hash_state(&mut self, mut report: DigestReport) {
         (report.build, report.version) = (build_id::<M>(&*self.workers.host), Some(M::VERSION));
         let started_at = self.workers.host.monotonic();
+        let _timer = self.workers.calls.time(Call::Method("digest"), report.index);
         match self.state.digest() {
             Some(digest) => {
                 let duration = self.workers.host.monotonic() - started_at;
@@ -47,6 +49,7 @@ impl<M: RawStateMachine> Applier<M> {
         let Some(hashing) = M::HASHING else { return };
         let compute = |machine: &M| contain_panic("encode", || compute(machine)).ok().flatten();
         let started_at = self.workers.host.monotonic();
+        let _timer = self.workers.calls.time(Call::Traversal("hashing the state"), self.applied());
         // A replica that catches up meets many comparisons, whose copies must not pile up.
         if !self.comparisons.need.is_hashing
             && let Ok(Some(copy)) =

@@ -11,6 +11,7 @@ use crate::runtime::pending::Ticket;
 use crate::state_machine::raw::{Kind, RawStateMachine};
 use crate::storage::Storage;
 use crate::workers::Report;
+use crate::workers::calls::Call;
 
 /// The fraction of the timeout for which the reads of one round may run.
 const READ_SHARE: u32 = 8;
@@ -24,6 +25,7 @@ pub(crate) struct StateRead<M> {
     /// Whether this is a stale read. It has a timeout only while it waits for a readable state, so
     /// it is rejected if applying is paused.
     pub(crate) is_stale: bool,
+    pub(crate) call: Call,
     /// Receives the state machine and its applied index. Returns a watch to repeat the read.
     pub(crate) run: Box<dyn FnOnce(&M, u64) -> Option<Watch<M>> + Send>,
 }
@@ -106,6 +108,7 @@ impl<M: RawStateMachine> Applier<M> {
             return ticket.reject(Unavailable::Busy);
         }
         let started_at = self.workers.host.coarse_uptime();
+        let _timer = self.workers.calls.time(read.call, self.applied());
         let watch = (read.run)(&self.state.machine, self.state.visible_index());
         let watch = watch.filter(|watch| !self.is_readable() || watch.check(&self.state.machine));
         add_watch(&mut self.watches.list, watch);
@@ -137,9 +140,14 @@ impl<M: RawStateMachine> Applier<M> {
         if !self.is_readable() {
             return;
         }
-        self.watches.handle_change(&self.state.machine, &*self.workers.host);
+        self.watches.handle_change(&self.state.machine, self.applied(), &self.workers);
         for read in self.early_reads.drain(..).filter(StateRead::is_open) {
             self.queue.push(ApplyWork::Read(read));
         }
+    }
+
+    /// Runs a check of the watches that was skipped, if there is one.
+    pub(super) fn check_watches(&mut self) {
+        self.watches.catch_up(&self.state.machine, self.applied(), &self.workers);
     }
 }

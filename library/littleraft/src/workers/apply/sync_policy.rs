@@ -10,6 +10,7 @@ use crate::state_machine::raw::RawStateMachine;
 use crate::state_machine::replicated::ReplicatedState;
 use crate::storage::Storage;
 use crate::storage::snapshot_files::SnapshotFiles;
+use crate::workers::calls::Call;
 use crate::workers::{Report, Workers};
 
 /// The applied entries after which the durable index is read, unless the log retains less.
@@ -87,7 +88,9 @@ impl SyncPolicy {
     /// Reads the durable index, and returns the number of applied entries after it.
     fn read_lag<M: RawStateMachine>(&mut self, state: &ReplicatedState<M>) -> u64 {
         let previous = self.durable;
+        let timer = self.workers.calls.time(Call::Method("last_persisted"), state.position().index);
         self.durable = state.durable_index();
+        drop(timer);
         if self.durable > previous {
             self.unsynced = ReplayCost::default();
             if mem::take(&mut self.has_warned) {
@@ -101,7 +104,9 @@ impl SyncPolicy {
         &mut self,
         state: &mut ReplicatedState<M>,
     ) -> Result<(), StopReason> {
+        let timer = self.workers.calls.time(Call::Method("sync"), state.position().index);
         state.sync()?;
+        drop(timer);
         if self.read_lag(state) >= UNSYNCED_ENTRIES_MAX
             || self.unsynced.bytes as u64 >= UNSYNCED_BYTES_MAX
         {
@@ -116,7 +121,12 @@ impl SyncPolicy {
     /// Removes a received snapshot that only refers to staged data. Once the staged data has become
     /// the live state, the snapshot is no longer a usable copy of the state.
     pub(super) fn remove_staged<M: RawStateMachine>(&mut self, state: &ReplicatedState<M>) {
-        if self.received.is_some() && state.stager().is_some() {
+        if self.received.is_none() {
+            return;
+        }
+        let call = Call::Either("stager", "last_persisted");
+        let _timer = self.workers.calls.time(call, state.position().index);
+        if state.stager().is_some() {
             self.remove_received(state.durable_index());
         }
     }

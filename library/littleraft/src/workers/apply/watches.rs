@@ -12,9 +12,10 @@ use littleraft_core::Instant;
 use parking_lot::Mutex;
 
 use crate::error::{ReadError, Unavailable};
-use crate::runtime::host::Host;
 use crate::runtime::panics::contain_panic;
 use crate::runtime::pending::{Owned, Responder, Ticket};
+use crate::workers::Workers;
+use crate::workers::calls::Call;
 
 /// The pause after a check of all watches, as a multiple of the time that it has taken.
 const PAUSE_FACTOR: u32 = 4;
@@ -28,11 +29,13 @@ type Check<M> = Option<Box<dyn FnMut(&M) -> bool + Send>>;
 pub(crate) struct Watch<M> {
     check: Weak<Mutex<Check<M>>>,
     ticket: Ticket,
+    call: Call,
 }
 
 impl<M: 'static> Watch<M> {
     /// Returns a watch, and the part of it that the caller must own.
     pub(crate) fn new<T: Send + 'static>(
+        call: Call,
         responder: Responder<T, ReadError>,
         mut find: impl FnMut(&M) -> Option<T> + Send + 'static,
     ) -> (Self, Owned) {
@@ -48,7 +51,7 @@ impl<M: 'static> Watch<M> {
             responder.is_some()
         }));
         let check = Arc::new(Mutex::new(check));
-        (Self { check: Arc::downgrade(&check), ticket }, check)
+        (Self { check: Arc::downgrade(&check), ticket, call }, check)
     }
 }
 
@@ -104,10 +107,10 @@ impl<M> Watches<M> {
     }
 
     /// Checks the watches after a change of the state, unless they are paused.
-    pub(super) fn handle_change(&mut self, machine: &M, host: &dyn Host) {
+    pub(super) fn handle_change(&mut self, machine: &M, index: u64, workers: &Workers) {
         self.has_skipped = !self.list.is_empty();
-        if self.has_skipped && host.monotonic() >= self.paused_until {
-            self.catch_up(machine, host);
+        if self.has_skipped && workers.host.monotonic() >= self.paused_until {
+            self.catch_up(machine, index, workers);
         }
     }
 
@@ -117,10 +120,17 @@ impl<M> Watches<M> {
     }
 
     /// Checks the watches if they have skipped the last change.
-    pub(super) fn catch_up(&mut self, machine: &M, host: &dyn Host) {
+    pub(super) fn catch_up(&mut self, machine: &M, index: u64, workers: &Workers) {
         if mem::take(&mut self.has_skipped) {
+            let (host, timer, mut current) = (&workers.host, workers.calls.pause(), None);
             let started_at = host.monotonic();
-            self.list.retain(|watch| watch.check(machine));
+            self.list.retain(|watch| {
+                // Many closures are cheaper than the clock, and come from the same place.
+                if current.replace(watch.call) != Some(watch.call) {
+                    timer.advance(watch.call, index, host.coarse_uptime());
+                }
+                watch.check(machine)
+            });
             let now = host.monotonic();
             self.paused_until = now + pause(now - started_at, self.list.len());
         }
@@ -146,7 +156,8 @@ mod tests {
     fn dropped_watches_do_not_accumulate() {
         let mut watches = Vec::new();
         let mut add = || {
-            let (watch, owned) = Watch::new(Responder::new().0, |(): &()| None::<()>);
+            let (watch, owned) =
+                Watch::new(Call::closure("read_when"), Responder::new().0, |(): &()| None::<()>);
             add_watch(&mut watches, Some(watch));
             owned
         };
