@@ -51,7 +51,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 pub(crate) struct Http {
     pub tls: Option<Tls>,
     pub token: Option<String>,
-    /// Whether a token or a backup may leave this host unencrypted.
+    /// Whether a token or the data may leave this host unencrypted.
     pub allows_plain_text: bool,
 }
 
@@ -65,7 +65,7 @@ impl Http {
         body: Option<String>,
     ) -> Result<Body, RequestError> {
         let (address, prefix) = endpoint.split_at(endpoint.find('/').unwrap_or(endpoint.len()));
-        let is_confidential = self.token.is_some() || path == "/backup";
+        let is_confidential = self.token.is_some() || ["/backup", "/log", "/state"].contains(&path);
         let path = format!("{}{path}", prefix.trim_end_matches('/'));
         let mut request = Request::get(path).header(HOST, address).header(TE, "trailers");
         if let Some(token) = &self.token {

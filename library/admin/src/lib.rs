@@ -38,6 +38,7 @@
 mod announce;
 #[cfg(feature = "cli")]
 pub mod cli;
+mod dump;
 mod endpoint;
 mod expiry;
 mod http;

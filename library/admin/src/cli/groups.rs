@@ -10,7 +10,7 @@ use littleraft::disk::{Disk, RealDisk};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::client::{Probed, parse};
+use super::client::{Probed, Target, parse};
 use super::hosts::collect_reports;
 use super::output::{Output, table};
 use super::placement::Placement;
@@ -85,9 +85,14 @@ pub(super) fn file_name(group: u64) -> String {
     format!("{group}.backup")
 }
 
-/// Finds a group on the hosts that the `probed` ones know.
-pub(super) async fn find(probed: Probed, group: u64) -> Result<Probed, Error> {
-    Survey::take(probed, LIVE).await?.probe(group).await
+/// Probes the endpoints. A `group` that none of them has is found on the hosts that they know.
+pub(super) async fn probe(target: &Target, group: Option<u64>) -> Result<Probed, Error> {
+    match (target.probe(group).await, group) {
+        (Err(Error::Unreachable(_)), Some(group)) => {
+            Survey::take(target.probe(None).await?, LIVE).await?.probe(group).await
+        }
+        (probed, _) => probed,
+    }
 }
 
 pub(super) async fn delete(probed: Probed, id: u64, output: Output) -> Result<(), Error> {

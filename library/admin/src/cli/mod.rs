@@ -26,9 +26,11 @@
 
 mod backup;
 mod client;
+mod download;
 mod error;
 mod groups;
 mod hosts;
+mod inspect;
 mod member;
 mod output;
 mod placement;
@@ -53,6 +55,7 @@ use self::client::{Client, Target};
 pub use self::error::CommandError;
 use self::error::Error;
 use self::hosts::DrainArgs;
+use self::inspect::{LogArgs, StateArgs};
 use self::member::MemberCommand;
 use self::output::Output;
 use self::recover::RecoverArgs;
@@ -64,8 +67,8 @@ use self::timing::TimingCommand;
 /// The default state directory of a durable state machine, within the data directory.
 const STATE_DIR: &str = "state";
 
-/// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`,
-/// `groups`, `delete-group`, `drain`, `restore` and `recover`. Flatten this type into the
+/// The subcommands `status`, `member`, `move-leader`, `timing`, `finish-upgrade`, `backup`, `log`,
+/// `state`, `groups`, `delete-group`, `drain`, `restore` and `recover`. Flatten this type into the
 /// subcommands of your own [`clap::Parser`].
 #[derive(Clone, Debug)]
 pub struct Command(Subcommand);
@@ -76,6 +79,12 @@ enum Subcommand {
     /// The subcommands for a running cluster.
     #[command(flatten)]
     Cluster(ClusterCommand),
+    /// Print the entries of a replica's log as JSON Lines. A command that may not be MessagePack is
+    /// printed as `bytes`, in Base64
+    Log(LogArgs),
+    /// Print the state of a replica or a backup as one `path = value` per line. It needs a
+    /// `StateMachine`. To select a replica, pass only its endpoint
+    State(StateArgs),
     /// List the groups of all hosts, each with its hosts and its leader
     Groups(GroupsArgs),
     /// Delete a group and its data on all hosts, even if their disks are full. Its ID cannot be
@@ -182,6 +191,8 @@ impl Command {
     pub async fn run(&self) -> Result<(), CommandError> {
         let result = match &self.0 {
             Subcommand::Cluster(command) => command.run().await,
+            Subcommand::Log(args) => args.run().await,
+            Subcommand::State(args) => args.run().await,
             Subcommand::Groups(args) => args.run().await,
             Subcommand::DeleteGroup { id, args } => args.delete(*id).await,
             Subcommand::Drain(args) => args.run().await,
@@ -237,12 +248,7 @@ impl clap::Subcommand for Command {
 impl ClusterCommand {
     async fn run(&self) -> Result<(), Error> {
         let ClusterArgs { group, output, ref target } = *self.args();
-        let probed = match (target.probe(group).await, group) {
-            (Err(Error::Unreachable(_)), Some(group)) => {
-                groups::find(target.probe(None).await?, group).await?
-            }
-            (probed, _) => probed?,
-        };
+        let probed = groups::probe(target, group).await?;
         match self {
             Self::Status(_) if probed.has_hosts() => {
                 return hosts::print_status(probed, output).await;

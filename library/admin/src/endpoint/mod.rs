@@ -2,12 +2,13 @@
 
 mod api;
 mod auth;
-mod backup;
 mod dashboard;
+mod data;
 #[cfg(feature = "groups")]
 pub(crate) mod groups;
 mod probes;
 mod server;
+mod stream;
 mod target;
 
 use std::net::{TcpListener, ToSocketAddrs};
@@ -45,7 +46,7 @@ const BODY_BYTES_MAX: usize = 16 << 10;
 /// | `/metrics` | no | Prometheus metrics |
 /// | `/dashboard` | yes | The dashboard. A browser's password is the token, with any user name. |
 /// | `/backup` | yes | A [backup](crate::offline::take_backup) |
-/// | `/status`, `/members`, `/leader`, `/timing` | yes | The API of the command-line tool |
+/// | `/status`, `/members`, `/leader`, `/timing`, `/log`, `/state` | yes | The API of the command-line tool |
 ///
 /// The read is linearizable, so a lagging replica is not ready. Neither is a learner that awaits
 /// its promotion, nor a member that is still replacing a lost disk. A witness serves no reads, so
@@ -290,7 +291,7 @@ impl Admin {
         };
         let (builder, dashboard) = dashboard::attach(builder, http);
         let dashboard = auth::protect_dashboard(prioritize(dashboard), tokens);
-        let api = api::routes::<M>().merge(backup::routes::<M>()).route_layer(target.clone());
+        let api = api::routes::<M>().merge(data::routes::<M>()).route_layer(target.clone());
         let ready = probes::replica_routes::<M>().route_layer(target);
         let routes = Routes {
             public: probes::process_routes(self.registry.clone(), stopped.clone()).merge(ready),

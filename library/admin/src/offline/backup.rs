@@ -174,7 +174,7 @@ impl<R: Read + Send + 'static> Snapshot for BackupState<R> {
 pub(crate) struct Header {
     cluster: u64,
     token_hash: u64,
-    position: LogId,
+    pub(crate) position: LogId,
     has_stager: bool,
     /// The cluster's state machine version.
     version: u32,

@@ -10,7 +10,7 @@ const JOURNAL: &str = "../../../journal";
 
 /// Like [`OfflineWal::read`], but first completes the log of a group whose host has crashed, as the
 /// next start of that host would.
-pub(super) fn read_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<OfflineWal>, Error> {
+pub(crate) fn read_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<OfflineWal>, Error> {
     if let Some(log) = MarkedLog::open(&*disk, dir)?
         && let Some(journal) = StoredJournal::read(disk.clone(), &dir.join(JOURNAL))?
     {

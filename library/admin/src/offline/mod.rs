@@ -24,6 +24,8 @@ pub(crate) use self::backup::Header;
 pub use self::backup::{Backup, take_backup};
 pub use self::error::Error;
 pub use self::inspect::{former_member, member_id, restored_member};
+#[cfg(feature = "cli")]
+pub(crate) use self::log::read_log;
 pub use self::owner::preserve_owner;
 pub use self::recover::{
     Recovered, Recovery, Survivor, check_recovery, inspect_cluster, recover_cluster,

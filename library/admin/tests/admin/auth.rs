@@ -13,13 +13,15 @@ const TIMING: &str = r#"{"heartbeat":{"secs":0,"nanos":30000000},"election":{"se
 const PRIORITY: &str = r#"{"set_priority":{"id":1,"priority":7}}"#;
 
 /// A valid request for each protected route, other than those of the dashboard.
-const API: [(&str, &str, &str); 6] = [
+const API: [(&str, &str, &str); 8] = [
     ("GET", "/status", ""),
     ("GET", "/members", ""),
     ("POST", "/members", PRIORITY),
     ("POST", "/leader", "1"),
     ("POST", "/timing", TIMING),
     ("GET", "/backup", ""),
+    ("GET", "/state", ""),
+    ("POST", "/log", r#"{"from": 1, "to": 1}"#),
 ];
 const DASHBOARD: [&str; 6] = [
     "/dashboard",

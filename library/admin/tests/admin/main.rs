@@ -9,6 +9,7 @@ mod encryption;
 mod fixture;
 mod groups;
 mod input;
+mod inspect;
 mod killed;
 mod limits;
 mod metrics;

@@ -182,7 +182,8 @@ pub enum FatalCause {
     /// in the log, and is applied again after a restart.
     #[error(
         "the state machine panicked at entry {index}: {text}; restart with a corrected binary, or \
-         restore the cluster to a point before that entry"
+         restore the cluster to a point before that entry; to print the entry, run \
+         `littleraft-admin log --data-dir DIR --from {index} --to {index}`"
     )]
     Command {
         /// The index of the entry that was being applied.

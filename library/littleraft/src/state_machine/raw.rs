@@ -189,6 +189,8 @@ pub struct Hashing<M: RawStateMachine> {
     pub response: fn(&M::Response) -> Option<u64>,
     /// Returns a copy of the state that can be hashed in the background, if that is cheap.
     pub copy: fn(&M) -> Option<M>,
+    /// Keeps a snapshot that is only printed from being decoded, which would need another state.
+    pub skip_verification: fn(&mut M::Snapshot),
 }
 
 /// Marks an error from [`RawStateMachine::apply`] as fatal, so that it stops the replica instead of

@@ -190,7 +190,8 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(matches!(reason, StopReason::Failed(_)), "{reason}");
     let text = "the state machine panicked at entry 4: injected panic; restart with a corrected \
-                binary, or restore the cluster to a point before that entry";
+                binary, or restore the cluster to a point before that entry; to print the entry, \
+                run `littleraft-admin log --data-dir DIR --from 4 --to 4`";
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is still in the log, so the state machine panics again after a restart.

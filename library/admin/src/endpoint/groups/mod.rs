@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use self::host::Host;
 pub use self::readiness::until_ready;
 use super::api::{self, ApiError, ApiResult};
-use super::{Admin, Routes, ServeError, Stopped, backup, probes};
+use super::{Admin, Routes, ServeError, Stopped, data, probes};
 
 impl Admin {
     /// Serves one endpoint for all `groups` of a host at `address`, on a thread of its own, and
@@ -39,7 +39,7 @@ impl Admin {
     /// | `/metrics` | no | Prometheus metrics, whose number does not depend on the groups |
     /// | `/status`, `/groups`, `/delete-group`, `/drain`, `/finish-upgrade` | yes | The API of the command-line tool |
     /// | `/groups/{id}/ready` | no | The same for one group, or 404 if it is not open |
-    /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade` and `backup` |
+    /// | `/groups/{id}/...` | yes | Its `status`, `members`, `leader`, `timing`, `finish-upgrade`, `backup`, `log` and `state` |
     ///
     /// A host becomes ready once it has known of a group for three seconds, and each of its groups
     /// has caught up, or has had no leader on any host for ten seconds. An empty host waits for a
@@ -97,7 +97,7 @@ impl Admin {
         let public = for_each_group(probes::replica_routes::<M>())
             .merge(probes::process_routes(self.registry.clone(), stopped.clone()))
             .route("/ready", get(ready).with_state(host.clone()));
-        let api = for_each_group(api::routes::<M>().merge(backup::routes::<M>()))
+        let api = for_each_group(api::routes::<M>().merge(data::routes::<M>()))
             .route("/status", get(status::report).with_state(host.clone()))
             .route("/groups", get(status::list).with_state(host.clone()))
             .route("/delete-group", post(delete).with_state(host.clone()))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use littleraft_core::Member;
+use littleraft_wal::Reader;
 
 use super::submission::Submission;
 use crate::error::ReadError;
@@ -26,6 +27,8 @@ pub(crate) enum Request<M> {
     Procedure(Box<dyn FnOnce(SharedCore) -> LocalBoxFuture<'static, ()> + Send>),
     /// The initial members of an idle replica's cluster.
     Initialize(Vec<Member>),
+    /// The log and the commit index, which are available whatever the applier does.
+    Log(Responder<(Reader, u64), ReadError>),
     /// Ends the current batch of commands, as a procedure does.
     Flush,
 }

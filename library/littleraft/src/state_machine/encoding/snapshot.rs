@@ -46,6 +46,10 @@ impl<M: Serialize> SerdeSnapshot<M> {
     pub(crate) fn from_copy(copy: M, format: Format, needs_verification: bool) -> Self {
         Self { form: Form::Copy(copy), format, needs_verification }
     }
+
+    pub(crate) fn skip_verification(&mut self) {
+        self.needs_verification = false;
+    }
 }
 
 impl<M: Serialize + DeserializeOwned + Send + 'static> Snapshot for SerdeSnapshot<M> {

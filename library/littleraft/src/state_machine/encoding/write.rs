@@ -15,8 +15,9 @@ use super::path::Path;
 use super::walk::{Group, Leaf, Sink, walk};
 
 /// The type of our extensions, followed by a name that distinguishes them from an application's.
-pub(super) const SOME: &[u8; 5] = b"RSome";
-pub(super) const PACKED: &[u8; 5] = b"RVec8";
+pub const SOME: &[u8; 5] = b"RSome";
+/// The extension for a `Vec<u8>`.
+pub const PACKED: &[u8; 5] = b"RVec8";
 /// The advice for a value that 0.4.0 cannot decode.
 pub(crate) const UPGRADE_HINT: &str = "needs Little Raft 0.5 on all members; upgrade them, and \
     then call `finish_upgrade` or run `littleraft-admin finish-upgrade`";

@@ -144,7 +144,8 @@ impl fmt::Display for Divergence {
         write!(
             f,
             "this replica is paused until its state agrees again, because that state has diverged \
-             from replica {peer} within entries {first} to {last}; {CAUSES_HINT}; {}; {ACCEPT_HINT}",
+             from replica {peer} within entries {first} to {last}; {CAUSES_HINT}; {FIND_HINT}; {}; \
+             {ACCEPT_HINT}",
             if self.is_decided { REPAIR_HINT } else { WAIT_HINT }
         )
     }
@@ -154,6 +155,8 @@ const CAUSES_HINT: &str = "usually, `apply` depends on the system clock instead 
     on random numbers, on the order of a hash table or on a `serde(skip)` field, or the data was \
     edited or restored from a disk image; correct the program, or omit a harmless difference from \
     its `digest`";
+const FIND_HINT: &str = "to find the field that differs, stop the writes, and `diff` the sorted \
+    output of `littleraft-admin state --endpoints ADDRESS` for both replicas";
 const REPAIR_HINT: &str = "if the other replicas accept writes, repair one paused replica at a \
     time: stop it, move its data directory aside, and start it again";
 const WAIT_HINT: &str = "no majority has decided which state is correct, so keep all data, and \

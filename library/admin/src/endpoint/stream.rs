@@ -1,55 +1,38 @@
-//! Streams a backup.
+//! Streams a response from a thread that may block.
 
 use std::io::{self, BufWriter, Write};
-use std::sync::Arc;
 
-use crate::offline::take_backup;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::header::{HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
-use axum::response::IntoResponse;
-use axum::routing::get;
-use axum::{Extension, Router};
+use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use littleraft::raw::{RawStateMachine, Snapshot};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use super::api::ApiError;
-use super::target::Selected;
 use crate::protocol::{ERROR_TRAILER, STALL_TIMEOUT};
 
 const CHUNK_BYTES: usize = 64 << 10;
 const QUEUED_CHUNKS_MAX: usize = 8;
 const TRAILER_BYTES_MAX: usize = 4 << 10;
 
-pub(super) fn routes<M: RawStateMachine>() -> Router {
-    // A backup may hold a copy of the whole state, so only one runs at a time, even among groups.
-    let permits = Arc::new(Semaphore::new(1));
-    Router::new().route("/backup", get(backup::<M>).with_state(permits))
-}
-
-async fn backup<M: RawStateMachine>(
-    State(permits): State<Arc<Semaphore>>,
-    Extension(target): Selected<M>,
-    headers: HeaderMap,
-) -> Result<impl IntoResponse, ApiError> {
-    let permit = permits.try_acquire_owned();
-    let permit = permit.map_err(|_| ApiError::unavailable("another backup is in progress"))?;
-    let mut backup = take_backup(&target.replica()?).await?;
+/// Returns a response with the output of `write`, which sends `subject`.
+pub(super) fn respond(
+    headers: &HeaderMap,
+    subject: &'static str,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> Response {
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let writing = spawn_blocking(move || {
-        let _permit = permit;
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender));
-        let written = backup.write_to(&mut out).and_then(|()| out.flush());
+        let written = write(&mut out).and_then(|()| out.flush());
         // Dropping `out` would retry a write that has timed out.
         drop(out.into_parts());
-        written.inspect_err(|error| tracing::warn!(%error, "cannot send a backup"))
+        written.inspect_err(|error| tracing::warn!(%error, "cannot send {subject}"))
     });
-    // A client that ignores trailers would take a partial backup for a complete one, so an error
+    // A client that ignores trailers would take a partial response for a complete one, so an error
     // aborts its connection.
     let reads_trailers = headers.get(TE).is_some_and(|value| value == "trailers");
     let end = stream::once(async move {
@@ -61,7 +44,7 @@ async fn backup<M: RawStateMachine>(
     });
     let chunks = stream::poll_fn(move |context| chunks.poll_recv(context));
     let body = StreamBody::new(chunks.map(Frame::data).map(Ok).chain(end));
-    Ok(([(TRAILER, ERROR_TRAILER)], Body::new(body)))
+    ([(TRAILER, ERROR_TRAILER)], Body::new(body)).into_response()
 }
 
 fn to_trailers(error: &io::Error) -> HeaderMap {
